@@ -132,7 +132,7 @@ fn under_churn_the_summary_has_the_time_of_the_column_full() {
     let group = &serde_json::from_str::<Value>(&results).unwrap()["summary"][0];
     let full = figure(group, "t_full_ms");
     assert!(figure(group, "median") > 2.0 * full, "restarted nodes are late: {group}");
-    assert!(text.contains(&format!(" reached all who lived in {full:.0} ms ")), "{text}");
+    assert!(text.contains(&format!(" reached all who lived in {full:.0} ms. ")), "{text}");
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn the_summary_names_whom_and_when_each_mode_forwards() {
         let flags = format!("--runtime sim --dim 3 --modes classic,matching {flag}");
         let text = stdout(&mut experiment(&Dir::new("varied"), &flags)).replace('\n', " ");
         assert!(
-            text.starts_with(
+            text.contains(
                 "How fast is each mode? - matching (along the links, at once) reached all 8 in "
             ),
             "{text}"

@@ -118,8 +118,8 @@ impl Kill {
     /// Indices of the nodes to kill, ascending. The same seed and repeat select the same nodes in every mode.
     ///
     /// # Errors
+    ///
     /// [`KillError`] if the graph does not permit the selection.
-    /// [`KillError`].
     pub fn victims(self, graph: &Graph, seed: u64, repeat: u32) -> Result<Vec<usize>, KillError> {
         let nodes = graph.nodes();
         let name = format!("{}-kill-{repeat}", stem(graph.topology(), nodes));

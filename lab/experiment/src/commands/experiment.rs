@@ -8,6 +8,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use kv_config::exit::Outcome;
 use kv_config::flag_values::{self, Listed, unlisted};
 use kv_config::settings::{self, IneffectiveSetting};
+use kv_config::terminal::tell;
 use kv_config::{Mode, Overrides, Preset};
 use rumormill_sim::Ratio;
 
@@ -74,9 +75,9 @@ pub struct ExperimentArgs {
     #[arg(long, value_name = "TIME", value_parser = kv_config::millis, default_value = "20s")]
     horizon: u32,
     /// Time between the starts of two nodes; if ticks count from the start, as memberlist's do, this
-    /// determines their phase. Without effect with --phase aligned
-    #[arg(long, value_name = "TIME", value_parser = kv_config::millis, default_value = "20ms")]
-    spacing: u32,
+    /// determines their phase. Without effect with --phase aligned [default: 20ms]
+    #[arg(long, value_name = "TIME", value_parser = kv_config::millis)]
+    spacing: Option<u32>,
     #[command(flatten)]
     hosts: HostsArgs,
     /// Minimum time between the first start and the write. Probes count from the start, too: this determines
@@ -84,9 +85,9 @@ pub struct ExperimentArgs {
     #[arg(long, value_name = "TIME", value_parser = kv_config::pause, default_value = "0")]
     warm_up: u32,
     /// Number of rounds of a bare flood, which shows the minimum time on this machine; 0 turns it off. With
-    /// --delay and in virtual time, the duration is computed
-    #[arg(long, value_name = "N", default_value_t = 20)]
-    calibrate_rounds: u32,
+    /// --delay and in virtual time, the duration is computed [default: 20]
+    #[arg(long, value_name = "N")]
+    calibrate_rounds: Option<u32>,
     /// Format of the traces; the original's scripts read `thesis`
     #[arg(long, default_value = "json")]
     trace_format: TraceFormat,
@@ -168,8 +169,8 @@ struct LoadArgs {
     /// the one or two nodes that split the graph. The first node, which writes, is never killed
     #[arg(long, value_name = "P%|N|cut")]
     kill: Option<Kill>,
-    /// Virtual time only: from the first measured message on, this share of the nodes dies per minute, one
-    /// after another, and each restarts after 5 s without its state
+    /// Virtual time only: this share of the nodes dies per minute, one after another, and each restarts after
+    /// 5 s without its state. The churn begins 5 s before the first measured message
     #[arg(long, value_name = "P%/min")]
     churn: Option<Churn>,
 }
@@ -307,6 +308,7 @@ impl ExperimentArgs {
         if options.out.join(crate::compare::FILE_NAME).exists() {
             return Err(ExperimentArgsError::Occupied(options.out).into());
         }
+        self.overridden_flags(&options).for_each(tell);
         let results = experiment::run_all_with(&program, &options, &self.extra_options(&options)?)?;
         let page = Page { file: options.out.join(PAGE_NAME), then: self.open.into() };
         finish(&results, self.format, &options.out, &page)
@@ -356,9 +358,9 @@ impl ExperimentArgs {
             window_ms: self.window.map(u64::from),
             horizon_ms: self.horizon.into(),
             start: self.start,
-            spacing_ms: self.spacing.into(),
+            spacing_ms: self.spacing.unwrap_or(20).into(),
             warm_up_ms: self.warm_up.into(),
-            calibrate_rounds: self.calibrate_rounds,
+            calibrate_rounds: self.calibrate_rounds.unwrap_or(20),
             trace_format: self.trace_format,
             place,
             keep: self.keep.unwrap_or(keep),
@@ -366,6 +368,40 @@ impl ExperimentArgs {
             out: self.out.clone().unwrap_or_else(out),
             hosts: self.hosts.plan(),
         })
+    }
+
+    /// Describes the flags that other flags override. The runs do not record such flags, so the checks of the report
+    /// cannot see them. They are not refused, because earlier releases accepted them.
+    fn overridden_flags(&self, options: &Options) -> impl Iterator<Item = &'static str> {
+        let has_size = !self.dim.is_empty() || !self.nodes.is_empty();
+        let graphs = || options.graphs.iter();
+        let has_only_files = graphs().all(|graph| matches!(graph.topology(), Topology::File(_)));
+        let measures_flood = options.place == Place::Processes
+            && self.round_trips.is_none()
+            && graphs().any(|graph| graph.topology().has_links());
+        let notes = [
+            (
+                has_size && has_only_files,
+                "--dim and --nodes have no effect, because a network in a file has its own size",
+            ),
+            (
+                self.spacing.is_some() && self.overrides.phase == Some(kv_config::Phase::Aligned),
+                "--spacing has no effect, because --phase aligned starts all nodes together",
+            ),
+            (
+                self.spacing.is_some() && options.start == Start::Known,
+                "--spacing is only an upper limit, because --start known starts all nodes within one interval",
+            ),
+            (
+                self.calibrate_rounds.is_some_and(|rounds| rounds > 0) && !measures_flood,
+                "--calibrate-rounds has no effect, because only processes with links and without delays measure a flood",
+            ),
+            (
+                self.trace_format == TraceFormat::Thesis && options.keep == Keep::Figures,
+                "the logs of --trace-format thesis are deleted after each run: add --keep traces",
+            ),
+        ];
+        notes.into_iter().filter_map(|(applies, note)| applies.then_some(note))
     }
 
     /// Builds the further options, and checks that an experiment with `options` can honour them.
@@ -504,6 +540,22 @@ pub(super) mod tests {
         assert_eq!(flags.map(repeats), [5, 30, 5, 1]);
         let loads = ["--dim 2", "--dim 5", "--warm 1 --messages 2", "--messages 20"];
         assert_eq!(loads.map(|load| repeats(&format!("--runtime sim {load}"))), [30, 15, 10, 5]);
+    }
+
+    #[test]
+    fn a_flag_that_another_flag_overrides_gets_a_note() {
+        let notes = |flags: &str| {
+            let args = parse(&format!("kv-demo experiment {flags}")).unwrap();
+            args.overridden_flags(&args.options().unwrap()).count()
+        };
+        for (flag, other) in [
+            ("--spacing 5ms", "--phase aligned"),
+            ("--spacing 1s", "--runtime sim --start known"),
+            ("--calibrate-rounds 3", "--delay thesis"),
+            ("--trace-format thesis", "--keep figures"),
+        ] {
+            assert_eq!([flag, other, &format!("{flag} {other}")].map(notes), [0, 0, 1], "{flag}");
+        }
     }
 
     #[test]

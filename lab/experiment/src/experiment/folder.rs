@@ -10,8 +10,9 @@ use kv_config::text_file;
 
 use super::cluster_error::FileError;
 use super::error::ExperimentError;
+use super::observation;
 use super::plans::label;
-use super::run;
+use super::run::{self, RunRecord};
 use crate::conditions::Conditions;
 use crate::metrics::{Run, RunFigures};
 use crate::plot::{self, TimeAxis};
@@ -66,25 +67,41 @@ struct CommonSettings {
     hosts: Vec<HostClock>,
 }
 
-fn common_settings<'a>(
-    run_dirs: impl Iterator<Item = &'a Path>,
-) -> Result<CommonSettings, ExperimentError> {
-    let mut files = Vec::new();
-    for dir in run_dirs {
-        let label = || dir.display().to_string();
-        let file = run::read_run_file(dir);
-        files.push(file.map_err(|error| ExperimentError::Run { label: label(), error })?);
-    }
-    let conditions = report::common(files.iter().map(|file| file.conditions));
-    Ok(CommonSettings {
+fn common_settings(records: &[RunRecord]) -> CommonSettings {
+    let files = || records.iter().map(|record| &record.file);
+    let conditions = report::common(files().map(|file| file.conditions));
+    CommonSettings {
         conditions: conditions.filter(|conditions| *conditions != Conditions::default()),
-        overrides: report::common(files.iter().map(|file| file.overrides.clone()))
-            .unwrap_or_default(),
-        barrier: report::common(files.iter().map(|file| file.barrier)),
-        world: report::common(files.iter().map(|file| file.world)).flatten(),
-        delay: report::common(files.iter().map(|file| file.delay)).flatten(),
-        hosts: report::worst(files.into_iter().flat_map(|file| file.hosts)),
-    })
+        overrides: report::common(files().map(|file| file.overrides.clone())).unwrap_or_default(),
+        barrier: report::common(files().map(|file| file.barrier)),
+        world: report::common(files().map(|file| file.world)).flatten(),
+        delay: report::common(files().map(|file| file.delay)).flatten(),
+        hosts: report::worst(files().flat_map(|file| file.hosts.clone())),
+    }
+}
+
+fn read_records(run_dirs: &[&Path]) -> Result<Vec<RunRecord>, ExperimentError> {
+    let read = |dir: &&Path| {
+        let failed = |error| ExperimentError::Run { label: dir.display().to_string(), error };
+        run::read_record(dir).map_err(failed)
+    };
+    run_dirs.iter().map(read).collect()
+}
+
+/// Returns the networks whose files have delays that the runs did not use.
+fn unused_delays(out: &Path, records: &[RunRecord]) -> Result<Vec<Topology>, ExperimentError> {
+    let files = records.iter().map(|record| (record.file.run.topology, &record.file));
+    let from_files = files.filter(|(topology, _)| matches!(topology, Topology::File(_)));
+    let mut unused = Vec::new();
+    for (topology, file) in from_files.collect::<BTreeMap<_, _>>() {
+        let graph = read_graph(out, &file.run)?;
+        // A matrix of round trips is also recorded as `Delay::File`, and replaces the delays of the links.
+        let is_used = file.applied_delay() == Some(Delay::File) && graph.round_trips().is_none();
+        if !is_used && graph.edges().into_iter().any(|(a, b)| graph.delay(a, b).is_some()) {
+            unused.push(topology);
+        }
+    }
+    Ok(unused)
 }
 
 /// Folders of an experiment's runs.
@@ -135,8 +152,11 @@ pub(super) fn write_results<'a>(
     figures: Vec<RunFigures>,
 ) -> Result<Results, ExperimentError> {
     let run_dirs: Vec<&Path> = run_dirs.collect();
-    let common_settings = common_settings(run_dirs.iter().copied())?;
-    let extra = ExtraResults { setup: read_setup(out)?, placements: placements(&run_dirs)? };
+    let records = read_records(&run_dirs)?;
+    let common_settings = common_settings(&records);
+    let observed = Some(observation::sum_up(&records, unused_delays(out, &records)?));
+    let extra =
+        ExtraResults { setup: read_setup(out)?, placements: placements(&run_dirs)?, observed };
     let version = env!("CARGO_PKG_VERSION").to_owned();
     let versions = BTreeMap::from([("kv-demo".to_owned(), version)]);
     let mut results = Results::new(versions, floods, figures);

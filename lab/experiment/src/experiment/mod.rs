@@ -13,6 +13,7 @@ pub mod flood;
 mod folder;
 mod hosts;
 mod interrupt;
+mod observation;
 mod options;
 mod page;
 mod plans;

@@ -16,6 +16,7 @@ use crate::conditions::ORIGIN;
 use crate::control::{DELAYS_MAX, NodeCommand, NodeReport};
 use crate::metrics::Outage;
 use crate::quantities::Payload;
+use crate::report::RunCounts;
 use crate::trace::RumorTag;
 
 /// Timeout for the reports of all warm-up messages and of all counters.
@@ -269,6 +270,10 @@ impl Nodes for Processes<'_> {
         self.cluster.order_all(&NodeCommand::Finish);
         self.wait_until_done()?;
         self.cluster.collect(&self.plan.dir)?;
-        Ok(RunEnd { hosts: self.cluster.clocks()?, outages: self.outages })
+        Ok(RunEnd {
+            hosts: self.cluster.clocks()?,
+            outages: self.outages,
+            counts: RunCounts::default(),
+        })
     }
 }

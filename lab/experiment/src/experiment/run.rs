@@ -17,7 +17,7 @@ use crate::conditions::Conditions;
 use crate::metrics::{
     MetricsError, Outage, Run, RunFigures, Scene, copies_between_hosts, measure_all,
 };
-use crate::report::{Barrier, HostClock, HostCopies, offset_of};
+use crate::report::{Barrier, HostClock, HostCopies, RunCounts, offset_of};
 use crate::topology::Graph;
 use crate::trace::{self, Event, Trace, TraceError, TraceFormat};
 use crate::world::{Delay, WorldPlan};
@@ -71,6 +71,23 @@ pub struct RunFile {
     /// Hosts with their clock offsets. Empty if all nodes ran on the coordinator's host.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hosts: Vec<HostClock>,
+}
+
+impl RunFile {
+    /// Returns the delay that the simulator or the processes added to datagrams.
+    pub(super) fn applied_delay(&self) -> Option<Delay> {
+        self.world.map(|world| world.delay).or(self.delay)
+    }
+}
+
+/// Whole contents of `run.json`. [`RunFile`] cannot hold the counts, because programs write that struct as a literal.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct RunRecord {
+    #[serde(flatten)]
+    pub(super) file: RunFile,
+    /// `None` until the run has ended, and for the runs of earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) counts: Option<RunCounts>,
 }
 
 /// Plan of a run.
@@ -162,8 +179,8 @@ pub enum Stage {
 /// Evaluates a run from the traces in its folder. If the traces were not kept, returns the stored results.
 ///
 /// # Errors
+///
 /// [`RunError`] if files are missing or invalid.
-/// [`RunError`] if files are missing or make no sense.
 pub fn measure_again(dir: &Path, graph: &Graph) -> Result<Vec<RunFigures>, RunError> {
     let file = read_run_file(dir)?;
     // Messages without a copy matter only for the animation, and may be half of all events.
@@ -193,7 +210,7 @@ pub(super) fn host_copies(dir: &Path, file: &RunFile) -> Result<Vec<HostCopies>,
 #[must_use]
 pub fn scene<'a>(file: &'a RunFile, graph: Option<&'a Graph>) -> Scene<'a> {
     let warm = file.conditions.warm_in(file.run.mode);
-    let delay = file.world.map(|world| world.delay).or(file.delay);
+    let delay = file.applied_delay();
     Scene { warm, messages: file.conditions.messages, graph, delay, outages: &file.outages }
 }
 
@@ -232,6 +249,10 @@ pub fn read_traces(
 ///
 /// [`RunError::File`] if the file is missing or invalid.
 pub fn read_run_file(dir: &Path) -> Result<RunFile, RunError> {
+    Ok(read_json(&run_file_path(dir))?)
+}
+
+pub(super) fn read_record(dir: &Path) -> Result<RunRecord, RunError> {
     Ok(read_json(&run_file_path(dir))?)
 }
 
@@ -286,9 +307,9 @@ pub(super) fn read_json<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T
     serde_json::from_str(&text).map_err(FileError::at(path))
 }
 
-pub(super) fn write_run_file(dir: &Path, file: &RunFile) -> Result<(), RunError> {
+pub(super) fn write_record(dir: &Path, record: &RunRecord) -> Result<(), RunError> {
     let path = run_file_path(dir);
-    let text = serde_json::to_string_pretty(file).map_err(FileError::at(&path))?;
+    let text = serde_json::to_string_pretty(record).map_err(FileError::at(&path))?;
     Ok(fs::write(&path, text).map_err(FileError::at(path))?)
 }
 

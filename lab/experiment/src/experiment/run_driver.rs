@@ -10,9 +10,9 @@ use std::fs;
 use std::time::Duration;
 
 use super::cluster_error::{ClusterError, FileError};
-use super::run::{RunError, RunFile, RunPlan, Stage, Start, write_run_file};
+use super::run::{RunError, RunFile, RunPlan, RunRecord, Stage, Start, write_record};
 use crate::metrics::Outage;
-use crate::report::HostClock;
+use crate::report::{HostClock, RunCounts};
 
 /// Timeout of the barrier. Sixteen nodes take a second or two.
 const BARRIER_MAX: Duration = Duration::from_secs(120);
@@ -52,9 +52,11 @@ pub(super) trait Nodes: Sized {
     fn reset_coverage(&mut self);
     /// Number of nodes that have received the messages of interest.
     fn coverage(&mut self) -> Coverage;
+    /// Starts the churn, if any, and lets it reach its steady state. Only simulated nodes can churn.
+    fn start_churn(&mut self) {}
     /// Writes the counters into the traces, because the measurement begins.
     fn write_counters(&mut self) -> Result<(), RunError>;
-    /// Starts the faults.
+    /// Starts the other faults.
     fn start_faults(&mut self) -> Result<(), RunError>;
 
     /// Ends the nodes, and leaves their traces in the folder of the run.
@@ -77,6 +79,8 @@ pub(super) struct RunEnd {
     pub(super) hosts: Vec<HostClock>,
     /// Periods in which nodes were down.
     pub(super) outages: Vec<Outage>,
+    /// Counts of the faults. The driver adds the duration of the writes.
+    pub(super) counts: RunCounts,
 }
 
 /// Executes a run and writes its traces. The nodes end in any case, except on hosts that are no longer reachable.
@@ -86,13 +90,14 @@ pub(super) fn run<N: Nodes>(
     open: impl FnOnce() -> Result<N, RunError>,
 ) -> Result<(), RunError> {
     fs::create_dir_all(&plan.dir).map_err(FileError::at(&plan.dir))?;
-    write_run_file(&plan.dir, &plan.file)?;
+    write_record(&plan.dir, &RunRecord { file: plan.file.clone(), counts: None })?;
     progress(Stage::Starting);
     let mut driver = RunDriver { nodes: open()?, plan, progress };
     driver.start_nodes()?;
-    driver.spread()?;
-    let RunEnd { hosts, outages } = driver.nodes.end()?;
-    write_run_file(&plan.dir, &RunFile { hosts, outages, ..plan.file.clone() })
+    let writing_us = u64::try_from(driver.spread()?.as_micros()).unwrap_or(u64::MAX);
+    let RunEnd { hosts, outages, counts } = driver.nodes.end()?;
+    let file = RunFile { hosts, outages, ..plan.file.clone() };
+    write_record(&plan.dir, &RunRecord { file, counts: Some(RunCounts { writing_us, ..counts }) })
 }
 
 /// A run in progress.
@@ -150,42 +155,71 @@ impl<N: Nodes> RunDriver<'_, N> {
         Err(ClusterError::TimedOut { seconds: BARRIER_MAX.as_secs(), what, progress }.into())
     }
 
-    /// Writes all messages, and waits for their windows and horizons.
-    fn spread(&mut self) -> Result<(), RunError> {
+    /// Writes all messages, and waits for their windows and horizons. Returns the time from the first measured write to
+    /// the last one.
+    fn spread(&mut self) -> Result<Duration, RunError> {
         let conditions = self.plan.file.conditions;
-        for _ in 0..conditions.warm_in(self.plan.file.run.mode) {
-            self.pause()?;
+        self.warm_up()?;
+        self.nodes.start_churn();
+        self.nodes.write_counters()?;
+        self.nodes.reset_coverage();
+        match conditions.gap() {
+            // The load continues without a break. The first warm-up message already had a random phase.
+            Some(gap) if conditions.warm_in(self.plan.file.run.mode) > 0 => self.nodes.pass(gap)?,
+            _ => self.pause_randomly()?,
+        }
+        self.nodes.start_faults()?;
+        let watched = Duration::from_millis(self.plan.file.run.window_ms) + MARGIN;
+        let first_at = self.nodes.now();
+        let mut last_at = first_at;
+        for number in 0..conditions.messages {
+            self.pause_before(number, first_at)?;
+            last_at = self.nodes.now();
+            self.nodes.write()?;
+            if conditions.rate.is_none() || number + 1 == conditions.messages {
+                self.watch(watched)?;
+            }
+        }
+        Ok(last_at.saturating_sub(first_at))
+    }
+
+    /// Writes the messages that are not measured.
+    fn warm_up(&mut self) -> Result<(), RunError> {
+        let conditions = self.plan.file.conditions;
+        let messages = conditions.warm_in(self.plan.file.run.mode);
+        if messages == 0 {
+            return Ok(());
+        }
+        self.pause_randomly()?;
+        let first_at = self.nodes.now();
+        for number in 0..messages {
+            self.pause_before(number, first_at)?;
             self.nodes.reset_coverage();
             self.nodes.write()?;
             if conditions.rate.is_none() {
                 self.watch(Duration::ZERO)?;
             }
         }
-        self.nodes.write_counters()?;
-        self.nodes.reset_coverage();
-        for number in 0..conditions.messages {
-            self.pause()?;
-            if number == 0 {
-                self.nodes.start_faults()?;
-            }
-            self.nodes.write()?;
-            if conditions.rate.is_none() || number + 1 == conditions.messages {
-                let window = Duration::from_millis(self.plan.file.run.window_ms);
-                self.watch(window + MARGIN)?;
-            }
-        }
         Ok(())
     }
 
-    /// Waits until the time of the next message.
-    fn pause(&mut self) -> Result<(), RunError> {
+    /// Waits until the message with this index is due, in a series that began at `first_at`.
+    fn pause_before(&mut self, number: u32, first_at: Duration) -> Result<(), RunError> {
+        match self.plan.file.conditions.gap() {
+            _ if number == 0 => Ok(()),
+            // A process needs time for each write. Pausing for a whole gap after the write would lower the rate.
+            Some(gap) => {
+                self.nodes.pass((first_at + gap * number).saturating_sub(self.nodes.now()))
+            }
+            None => self.pause_randomly(),
+        }
+    }
+
+    /// Waits for a random part of the gossip interval. The last wait ended just after a tick of some node, but a message
+    /// should be written at a random time between two ticks.
+    fn pause_randomly(&mut self) -> Result<(), RunError> {
         let interval = Duration::from_millis(self.plan.file.run.interval_ms);
-        let pause = match self.plan.file.conditions.gap() {
-            Some(gap) => gap,
-            // The last wait ended just after a tick of some node. The next message should be written at a random time
-            // between two ticks.
-            None => self.nodes.random_below(interval)?,
-        };
+        let pause = self.nodes.random_below(interval)?;
         self.nodes.pass(pause)
     }
 
@@ -233,12 +267,21 @@ mod tests {
         takes: Option<Duration>,
         /// Whether the nodes see each other.
         see_each_other: bool,
+        /// Duration of a write.
+        write_time: Duration,
     }
 
     impl Script {
         fn new(takes: Option<Duration>) -> Self {
             let (calls, wrote_at) = (Vec::new(), Vec::new());
-            Self { now: Duration::ZERO, calls, wrote_at, takes, see_each_other: true }
+            Self {
+                now: Duration::ZERO,
+                calls,
+                wrote_at,
+                takes,
+                see_each_other: true,
+                write_time: Duration::ZERO,
+            }
         }
     }
 
@@ -294,6 +337,7 @@ mod tests {
         fn write(&mut self) -> Result<(), RunError> {
             self.calls.push("write");
             self.wrote_at.push(self.now);
+            self.now += self.write_time;
             Ok(())
         }
 
@@ -318,7 +362,7 @@ mod tests {
         }
 
         fn end(self) -> Result<RunEnd, RunError> {
-            Ok(RunEnd { hosts: Vec::new(), outages: Vec::new() })
+            Ok(RunEnd { hosts: Vec::new(), outages: Vec::new(), counts: RunCounts::default() })
         }
     }
 
@@ -433,9 +477,17 @@ mod tests {
         let rate = NonZeroU32::new(100);
         let conditions = Conditions { warm: 2, messages: 3, rate, ..Conditions::default() };
         let nodes = drive(conditions, Script::new(Some(40 * MS))).unwrap();
-        let times: Vec<Duration> = (1..=5).map(|number| 500 * MS + number * 10 * MS).collect();
+        let times: Vec<Duration> = (0..5).map(|number| 550 * MS + number * 10 * MS).collect();
         assert_eq!(nodes.wrote_at, times);
         assert_eq!(nodes.now, times[4] + WINDOW + MARGIN);
+    }
+
+    #[test]
+    fn the_duration_of_a_write_does_not_lower_the_rate() {
+        let conditions =
+            Conditions { messages: 3, rate: NonZeroU32::new(100), ..Conditions::default() };
+        let nodes = drive(conditions, Script { write_time: 4 * MS, ..Script::new(None) }).unwrap();
+        assert_eq!(nodes.wrote_at, [550 * MS, 560 * MS, 570 * MS]);
     }
 
     #[test]

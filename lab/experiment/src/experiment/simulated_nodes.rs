@@ -9,7 +9,7 @@ use bytes::Bytes;
 use kv_config::settings::Settings;
 use rumormill::{Instant, Params};
 use rumormill_sim::chance::{Chance, Part, named_seed};
-use rumormill_sim::{ProcessId, Spawn, Tracer, World};
+use rumormill_sim::{ProcessId, Spawn, Tracer, World, WorldStats};
 
 use super::cluster_error::{ClusterError, FileError};
 use super::extra_options::ExtraOptions;
@@ -50,6 +50,10 @@ pub(super) struct SimulatedNodes<'a> {
     /// Crashed nodes with their traces.
     dead: BTreeMap<ProcessId, SimNode>,
     outages: Vec<Outage>,
+    /// Counters of the network just before the first measured message.
+    stats_before: WorldStats,
+    /// Number of messages that were written while the churn kept a node down.
+    writes_during_churn: u64,
 }
 
 /// Receipts of the messages of interest.
@@ -115,6 +119,8 @@ impl<'a> SimulatedNodes<'a> {
             churn: None,
             dead: BTreeMap::new(),
             outages: Vec::new(),
+            stats_before: WorldStats::default(),
+            writes_during_churn: 0,
         })
     }
 
@@ -220,6 +226,8 @@ impl Nodes for SimulatedNodes<'_> {
             (app.write(ctl, key.as_bytes(), Some(value)), app.peer.created())
         });
         written.map_err(|error| RunError::Write(error.to_string()))?;
+        self.writes_during_churn +=
+            u64::from(self.churn.as_ref().is_some_and(ChurnState::has_node_down));
         self.receipts.wanted.extend(created);
         self.receipts.wrote_at = Some(self.world.now());
         Ok(())
@@ -249,9 +257,16 @@ impl Nodes for SimulatedNodes<'_> {
         coverage
     }
 
+    fn start_churn(&mut self) {
+        self.begin_churn();
+    }
+
     fn write_counters(&mut self) -> Result<(), RunError> {
         for id in self.world.ids() {
-            self.world.act(id, |ctl, app| app.peer.recorder.mark(wall(ctl.now()), ctl.node()));
+            // A node that is down writes its counters when it restarts.
+            if self.world.app(id).is_some() {
+                self.world.act(id, |ctl, app| app.peer.recorder.mark(wall(ctl.now()), ctl.node()));
+            }
         }
         Ok(())
     }
@@ -267,6 +282,7 @@ impl Nodes for SimulatedNodes<'_> {
                 self.world.act(id, |ctl, app| app.peer.recorder.end(wall(ctl.now()), ctl.node()));
             }
         }
+        let counts = self.count_faults();
         let ids = self.world.ids();
         let paths = trace_paths(&self.plan.dir, &self.plan.file.run);
         for ((id, app), path) in ids.zip(self.world.into_apps()).zip(paths) {
@@ -276,7 +292,7 @@ impl Nodes for SimulatedNodes<'_> {
             let whole = app.and_then(|app| app.peer.recorder.into_trace()).ok_or_else(broken);
             whole.map_err(FileError::at(&path))?;
         }
-        Ok(RunEnd { hosts: Vec::new(), outages: self.outages })
+        Ok(RunEnd { hosts: Vec::new(), outages: self.outages, counts })
     }
 }
 

@@ -14,7 +14,7 @@ const STYLE: &str = "\
 #summary p { max-width: 120ch; }";
 
 pub(super) fn render(results: &Results, extra: &ExtraResults) -> String {
-    let cards: String = answers(results).iter().map(card).collect();
+    let cards: String = answers(results, extra).iter().map(card).collect();
     let paragraph = |remark: &String| format!("<p>{}</p>\n", escaped(remark));
     let remarks: String = remarks(results, extra).iter().map(paragraph).collect();
     format!(

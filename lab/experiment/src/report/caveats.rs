@@ -1,26 +1,8 @@
-//! Remarks on what the summary does not show: the cause of a difference between two modes, or the routes
-//! of a settled cluster.
+//! Remark on what the summary does not show: the cause of a difference between two modes.
 
 use super::Results;
 use super::sentences::{largest, recipients, timing};
-use crate::metrics::Overlay;
 use crate::summary::GroupSummary;
-use crate::world::Delay;
-
-/// Time that a few hundred nodes need to form their regions with the preset `thesis`, in milliseconds.
-const REGIONS_FORM_MS: u64 = 60_000;
-
-/// Remarks that nodes may have been measured while they were still looking for their routes. `None` if no node finds its
-/// links, if there are no distances to learn, or after a sufficient warm-up.
-pub(super) fn unsettled(results: &Results) -> Option<String> {
-    let header = &results.header;
-    let delay = header.world.map(|world| world.delay).or(header.delay)?;
-    let finds_links = results.summary.iter().any(|group| group.overlay == Overlay::Auto);
-    let text = "Nodes that find their own routes need up to a minute to learn which members are near. To measure \
-                them afterwards, add --warm-up 60s.";
-    let is_early = header.barrier?.warm_up_ms < REGIONS_FORM_MS;
-    (finds_links && delay != Delay::None && is_early).then(|| text.to_owned())
-}
 
 /// Names what differs between the modes, so that nobody credits the whole difference to the topology. `None` if each
 /// network has only one mode.

@@ -133,7 +133,7 @@ mod tests {
                      1.52 ms of hypercube 4 matching, the 0.42 ms of a bare flood of hypercube 4. ";
         let text = warn(&[700_000, 100_000, 900_000]).unwrap();
         assert!(text.starts_with(start), "{text}");
-        assert!(results.to_table().contains("\nWarning: the clocks"));
+        assert!(results.to_table().contains("\n- Warning: the clocks"));
     }
 
     #[test]

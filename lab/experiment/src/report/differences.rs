@@ -4,10 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use super::Results;
+use super::checks::depends_on_start_order;
 use super::grid::Section;
 use super::sentences::{Answer, has_churn, largest, prefix};
 use super::short::short;
+use super::{Header, Results};
 use crate::metrics::RunFigures;
 use crate::summary::GroupSummary;
 use crate::summary::estimate::{Better, Difference, Estimate, REACH_TOLERANCE, Verdict, run_means};
@@ -43,7 +44,8 @@ pub(super) fn answer(results: &Results) -> Option<Answer> {
     let mut sentences = Vec::new();
     for section in largest(results) {
         for pair in ranked(&section, results).windows(2) {
-            sentences.push(prefix(results, &section) + &compare(&pair[0], &pair[1]));
+            sentences
+                .push(prefix(results, &section) + &compare(&pair[0], &pair[1], &results.header));
         }
     }
     let heading = "Which differences in time are shown? (mean ± 95 % confidence)".to_owned();
@@ -58,7 +60,7 @@ fn ranked<'a>(section: &Section<'a>, results: &Results) -> Vec<ModeTimes<'a>> {
     modes
 }
 
-fn compare(fast: &ModeTimes<'_>, slow: &ModeTimes<'_>) -> String {
+fn compare(fast: &ModeTimes<'_>, slow: &ModeTimes<'_>, header: &Header) -> String {
     let both = format!("{} and {}", fast.group.mode, slow.group.mode);
     let reach_percent = |mode: &ModeTimes<'_>| 100.0 * mode.group.delivery.reliability;
     if (reach_percent(fast) - reach_percent(slow)).abs() > REACH_TOLERANCE {
@@ -75,8 +77,10 @@ fn compare(fast: &ModeTimes<'_>, slow: &ModeTimes<'_>) -> String {
     }
     let Difference { change, verdict, .. } = Difference::of_pairs(&pairs, Better::Lower);
     let size = format!("{} ± {} ms", short(change.mean.abs()), short(change.ci95));
+    let is_ordered = [fast, slow].iter().any(|mode| depends_on_start_order(mode.group, header));
+    let condition = if is_ordered { " with this order of starts" } else { "" };
     let faster = |a: &ModeTimes<'_>, b: &ModeTimes<'_>| {
-        format!("{} is faster than {} by {size}.", a.group.mode, b.group.mode)
+        format!("{} is faster than {} by {size}{condition}.", a.group.mode, b.group.mode)
     };
     match verdict {
         Verdict::Loss => faster(fast, slow),

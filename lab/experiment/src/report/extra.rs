@@ -5,12 +5,13 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::ReportError;
+use super::observed::Observed;
 use super::placement::Placement;
 use crate::quantities::{Bandwidth, Payload};
 use crate::topology::RoundTrips;
 
-/// Further results of an experiment: its extra options, and the placement of its nodes on several hosts. They are
-/// stored in `results.json` beside the [`Results`](super::Results).
+/// Further results of an experiment: its extra options, the faults that happened, and the placement of its nodes on
+/// several hosts. They are stored in `results.json` beside the [`Results`](super::Results).
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ExtraResults {
     #[serde(default)]
@@ -18,6 +19,9 @@ pub struct ExtraResults {
     /// One entry per network. Empty if all nodes ran on the coordinator's host.
     #[serde(default)]
     pub(crate) placements: Vec<Placement>,
+    /// What happened during the runs. `None` in the files of earlier releases.
+    #[serde(default)]
+    pub(crate) observed: Option<Observed>,
 }
 
 /// Record of the extra options of an experiment.
@@ -59,6 +63,10 @@ impl Setup {
             bandwidth_bits_per_second: bandwidth,
             round_trips: matrix.map(|it| MatrixSource { file: it.file_name(), hosts: it.hosts() }),
         }
+    }
+
+    pub(super) const fn bandwidth(&self) -> Option<Bandwidth> {
+        self.bandwidth_bits_per_second
     }
 
     pub(crate) const fn has_round_trips(&self) -> bool {

@@ -4,12 +4,14 @@
 //! the terminal. Files are written atomically.
 
 mod caveats;
+pub(crate) mod checks;
 mod clocks;
 mod csv;
 mod delivery;
 mod differences;
 mod extra;
 mod grid;
+mod observed;
 pub mod original;
 mod placement;
 mod sentences;
@@ -22,8 +24,9 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use kv_config::Preset;
+use clap::{Args as _, Command, FromArgMatches as _};
 use kv_config::text_file::{self, BadText};
+use kv_config::{Overrides, Preset};
 use serde::{Deserialize, Serialize};
 
 use crate::conditions::Conditions;
@@ -34,6 +37,7 @@ use crate::world::{Delay, WorldPlan};
 
 pub(crate) use extra::Setup;
 pub(crate) use grid::{Section, sections};
+pub(crate) use observed::{Observed, RunCounts};
 pub(crate) use placement::{HostCopies, HostedRun, Placement};
 pub(crate) use sentences::Answer;
 pub(crate) use short::{range, short};
@@ -88,6 +92,15 @@ pub struct Header {
     /// Hosts with their largest clock errors. Empty if all nodes ran on one host.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hosts: Vec<HostClock>,
+}
+
+impl Header {
+    /// Parses the recorded flags. Flags that this version cannot parse count as no flags at all.
+    fn parse_overrides(&self) -> Overrides {
+        let command = Overrides::augment_args(Command::new("experiment").no_binary_name(true));
+        let matches = command.try_get_matches_from(&self.overrides);
+        matches.and_then(|matches| Overrides::from_arg_matches(&matches)).unwrap_or_default()
+    }
 }
 
 /// Parameters of the start phase. Until all nodes see all others (the barrier), membership updates are sent more
@@ -209,6 +222,11 @@ impl Results {
         if extra.setup != Setup::default() {
             out.push_str(&format!("\"setup\": {},\n", json(&extra.setup)));
         }
+        if let Some(observed) = &extra.observed {
+            out.push_str(&format!("\"observed\": {},\n", json(observed)));
+            let findings = checks::findings(self, extra);
+            out.push_str(&format!("\"findings\": [{}],\n", json_lines(&findings)));
+        }
         if !extra.placements.is_empty() {
             out.push_str(&format!("\"placements\": [{}],\n", json_lines(&extra.placements)));
         }
@@ -288,8 +306,8 @@ fn json_lines(values: &[impl Serialize]) -> String {
 pub(crate) mod tests {
     use super::*;
     use crate::metrics::{Delivery, Overlay, Runtime, rounded};
+    use kv_config::Mode;
     use kv_config::table::WIDTH_MAX;
-    use kv_config::{Mode, Overrides};
 
     impl Results {
         pub(crate) fn to_table(&self) -> String {

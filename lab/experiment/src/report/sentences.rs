@@ -36,11 +36,13 @@ pub(super) fn prefix(results: &Results, section: &Section<'_>) -> String {
     format!("{}: ", topology::short_title(*topology, *nodes as usize))
 }
 
-/// Describes the largest network of each topology. Every figure is that of a column, or a sum of columns.
+/// Describes the largest network of each topology. Every figure is a field of the summary, or a sum of fields.
 pub(super) fn of(results: &Results) -> Vec<Answer> {
     let answer = |section: &Section<'_>| {
         // The reverse order of the table puts `matching` first.
-        let modes = section.groups.iter().rev().map(|group| sentence(group, &results.header));
+        let modes = section.groups.iter().rev().map(|group| {
+            sentence(group, &results.header) + &window_sentence(group, results).unwrap_or_default()
+        });
         let sentences = modes.chain(super::world::sentence(&section.groups)).collect();
         Answer { heading: prefix(results, section) + "How fast is each mode?", sentences }
     };
@@ -59,8 +61,8 @@ pub(super) const fn recipients(group: &GroupSummary) -> &'static str {
 /// Names the time at which a mode forwards. The copies decide where possible, because `--immediate` had no effect on
 /// mode `classic` in earlier releases.
 pub(super) fn timing(group: &GroupSummary, header: &Header) -> &'static str {
-    let is_off = header.overrides.windows(2).any(|words| words == ["--immediate", "off"]);
-    let by_mode = kv_config::core_mode(group.mode).has_overlay() && !is_off;
+    let flag = header.parse_overrides().obeyed_by(group.mode).immediate;
+    let by_mode = flag.unwrap_or(kv_config::core_mode(group.mode).has_overlay());
     let is_immediate = group.immediate_copies.map_or(by_mode, |copies| copies > 0.0);
     if is_immediate { "at once" } else { "at ticks" }
 }
@@ -70,7 +72,7 @@ pub(super) fn has_churn(header: &Header) -> bool {
     header.conditions.is_some_and(|conditions| conditions.churn.is_some())
 }
 
-/// Describes one mode: how it forwards, whom it reached, how fast, and with how many copies.
+/// Describes one mode: how it forwards, whom it reached, how fast, and with how many copies in that time.
 fn sentence(group: &GroupSummary, header: &Header) -> String {
     let mode = format!("{} ({}, {})", group.mode, recipients(group), timing(group, header));
     if group.median.is_none() {
@@ -79,13 +81,29 @@ fn sentence(group: &GroupSummary, header: &Header) -> String {
     let has_deaths = has_churn(header) || header.conditions.is_some_and(|it| it.kill.is_some());
     let kind = if has_churn(header) || group.delivery.messages == 1 { "" } else { " (median)" };
     let time = time_ms(group, header).map(|ms| format!(" in {} ms{kind}", short(ms)));
-    let copies = copies(group).map(|copies| format!(" with {} copies", short(copies.round())));
+    // Under churn, convergence includes restarted nodes, so its copies cover a longer time than the sentence names.
+    let copies = group.copies_until_convergence.filter(|_| !has_churn(header));
+    let copies = copies.map(|copies| format!(" with {} copies until then", short(copies.round())));
     format!(
         "{mode} reached {}{}{}.",
         whom(group, has_deaths),
         time.unwrap_or_default(),
         copies.unwrap_or_default()
     )
+}
+
+/// Describes the copies in the window. They have their own sentence, because the window can end long before or after
+/// the last receipt. `None` if the traces lack some kinds of copies.
+fn window_sentence(group: &GroupSummary, results: &Results) -> Option<String> {
+    let window_ms = results.runs.iter().find(|run| group.sums_up(run))?.window_ms;
+    let between = group.delivery.region_copies;
+    let between =
+        between.map(|copies| format!(", {} of them between regions", short(copies.round())));
+    Some(format!(
+        " In the window of {window_ms} ms, it sent {} copies{}.",
+        short(copies(group)?.round()),
+        between.unwrap_or_default()
+    ))
 }
 
 /// Time in which a mode reached the nodes that the sentence names: the column `median`, or under churn the column `full`.
@@ -149,10 +167,14 @@ mod tests {
         assert_eq!(
             of(&results)[0].sentences,
             [
-                "matching (along the links, at once) reached all 16 in 1.52 ms (median) with 20 copies.",
-                "classic (to random members, at ticks) reached all 16 in 1220 ms (median) with 292 copies.",
-                "thesis-matching (along the links, at ticks) reached all 16 in 1372 ms (median) with 321 copies.",
-                "thesis-classic (to random members, at ticks) reached all 16 in 1068 ms (median) with 11.4k copies."
+                "matching (along the links, at once) reached all 16 in 1.52 ms (median) with 19 copies until then. \
+                 In the window of 4000 ms, it sent 20 copies.",
+                "classic (to random members, at ticks) reached all 16 in 1220 ms (median) with 72 copies until then. \
+                 In the window of 4000 ms, it sent 292 copies.",
+                "thesis-matching (along the links, at ticks) reached all 16 in 1372 ms (median) with 80 copies until then. \
+                 In the window of 4000 ms, it sent 321 copies.",
+                "thesis-classic (to random members, at ticks) reached all 16 in 1068 ms (median) with 2848 copies until then. \
+                 In the window of 4000 ms, it sent 11.4k copies."
             ]
         );
         let mut larger = results.summary.clone();
@@ -166,10 +188,9 @@ mod tests {
         let mut results = results();
         let classic = results.summary.iter_mut().rev().nth(1).unwrap();
         (classic.delivery.atomic_rate, classic.delivery.reliability) = (0.5, 0.999_99);
-        assert!(
-            last(&results)
-                .contains(" at ticks) reached 99.9 % of 16 in 1220 ms (median) with 292 copies. ")
-        );
+        assert!(last(&results).contains(
+            " at ticks) reached 99.9 % of 16 in 1220 ms (median) with 72 copies until then. "
+        ));
         results.header.conditions =
             Some(Conditions { kill: "1".parse().ok(), ..Conditions::default() });
         let told = last(&results);
@@ -189,19 +210,19 @@ mod tests {
         let matching = results.summary.last_mut().unwrap();
         (matching.median, matching.delivery.t_full_ms) = (Some(4_827.0), Some(153.0));
         assert!(
-            last(&results).contains(" reached all who lived in 153 ms with "),
+            last(&results).contains(" reached all who lived in 153 ms. In the window "),
             "{}",
             last(&results)
         );
         let delivery = &mut results.summary.last_mut().unwrap().delivery;
         (delivery.atomic_rate, delivery.reliability) = (0.5, 0.75);
-        assert!(last(&results).contains(" reached 75 % of those who lived with 20 copies. "));
+        assert!(last(&results).contains(" reached 75 % of those who lived. In the window "));
     }
 
     #[test]
     fn repairs_are_copies_too() {
         let mut results = results();
         results.summary.last_mut().unwrap().delivery.repair_copies = Some(5.0);
-        assert!(last(&results).contains(" with 25 copies. "), "{}", last(&results));
+        assert!(last(&results).contains(" it sent 25 copies. "), "{}", last(&results));
     }
 }

@@ -6,8 +6,8 @@ use kv_config::terminal::escape;
 use super::grid::{self, Section, cell, groups, sections};
 use super::short::short;
 use super::{
-    Answer, Barrier, ExtraResults, Flood, Header, Placement, Results, caveats, clocks, delivery,
-    differences, sentences, world,
+    Answer, Barrier, ExtraResults, Flood, Header, Placement, Results, caveats, checks, clocks,
+    delivery, differences, sentences, world,
 };
 use crate::columns::{Field, sheet};
 use crate::prose;
@@ -43,17 +43,22 @@ pub(crate) fn sheets(sections: &[Section<'_>]) -> Vec<Sheet> {
     sheets
 }
 
-/// Returns the outcome that stands above the tables: how fast each mode is, and which differences are shown.
-pub(crate) fn answers(results: &Results) -> Vec<Answer> {
-    sentences::of(results).into_iter().chain(differences::answer(results)).collect()
+/// Returns the outcome that stands above the tables: the findings of the checks, how fast each mode is, and which
+/// differences are shown.
+pub(crate) fn answers(results: &Results, extra: &ExtraResults) -> Vec<Answer> {
+    let mut answers = Vec::from_iter(checks::answer(results, extra));
+    answers.extend(sentences::of(results));
+    // A ranking of runs with different settings would credit the modes with the effect of those settings.
+    if extra.observed.as_ref().is_none_or(|observed| observed.mixed_settings.is_empty()) {
+        answers.extend(differences::answer(results));
+    }
+    answers
 }
 
 /// Returns the paragraphs after the answers: the hosts, and what a reader must not conclude.
 pub(crate) fn remarks(results: &Results, extra: &ExtraResults) -> Vec<String> {
     let mut paragraphs = Vec::from_iter(caveats::varied(results));
-    paragraphs.extend(caveats::unsettled(results));
     paragraphs.extend(extra.placements.iter().map(Placement::describe));
-    paragraphs.extend(clocks::warning(results));
     paragraphs
 }
 
@@ -69,7 +74,7 @@ pub(crate) fn notes(results: &Results, extra: &ExtraResults) -> Vec<String> {
     if !results.header.overrides.is_empty() {
         notes.push(format!("With {}.", results.header.overrides.join(" ")));
     }
-    notes.extend(results.header.barrier.iter().map(barrier_line));
+    notes.extend(results.header.barrier.iter().map(|barrier| barrier_line(barrier, extra)));
     let header = &results.header;
     notes.extend(header.world.iter().map(|world| format!("Virtual time: {world}.")));
     notes.extend(header.delay.iter().map(|delay| format!("Nodes held datagrams back: {delay}.")));
@@ -97,7 +102,7 @@ impl Results {
         let paragraph =
             |text: &String| wrapped(&escape(&text.trim_end().replace('\n', " ")), width);
         let mut text = String::new();
-        for Answer { heading, sentences } in answers(self) {
+        for Answer { heading, sentences } in answers(self, extra) {
             let sentences: Vec<_> = sentences.iter().map(|it| escape(it).into_owned()).collect();
             text += &prose::list(&escape(&heading), &sentences, width);
             text.push('\n');
@@ -120,12 +125,17 @@ fn convergence(group: &GroupSummary) -> String {
     }
 }
 
-fn barrier_line(barrier: &Barrier) -> String {
+fn barrier_line(barrier: &Barrier, extra: &ExtraResults) -> String {
     let Barrier { push_pull_ms, retransmit_mult, spacing_ms, warm_up_ms } = barrier;
     let warm_up = match warm_up_ms {
         0 => String::new(),
         ms => format!("The key was written {ms} ms after the first start or later."),
     };
+    if extra.observed.as_ref().is_some_and(|observed| observed.is_start_known) {
+        return format!(
+            "Nodes knew each other, and started within one interval, at most {spacing_ms} ms apart. {warm_up}"
+        );
+    }
     format!(
         "Nodes started {spacing_ms} ms apart; until all saw all, push/pull every {push_pull_ms} ms \
          and factor {retransmit_mult}. {warm_up}"

@@ -78,17 +78,13 @@ pub(super) fn sentence(groups: &[&GroupSummary]) -> Option<String> {
 fn nearness(group: &GroupSummary) -> Option<String> {
     let (mode, delivery) = (group.mode, &group.delivery);
     let half = short(delivery.t_full_p50_over_floor?);
-    let times = match delivery.t_full_p99_over_floor.map(short) {
+    Some(match delivery.t_full_p99_over_floor.map(short) {
         Some(most) if most == half => format!("{mode} took {half} times that"),
         Some(most) => {
             format!("{mode} took {half} times that for half of the messages and {most} for 99 %")
         }
         None => format!("{mode} took {half} times that for half of the messages"),
-    };
-    let between = delivery
-        .region_copies
-        .map(|copies| format!(", with {} copies of each between regions", short(copies.round())));
-    Some(times + &between.unwrap_or_default())
+    })
 }
 
 #[cfg(test)]
@@ -141,9 +137,10 @@ hypercube of dimension 4: 16 nodes, 3 repeats, udp, preset lan
         let mut results = in_a_world();
         let told = super::super::sentences::of(&results).pop().unwrap().sentences.join(" ");
         let start = " Direct datagrams to all would take 112 ms: matching took 1.04 times that for half of \
-             the messages and 1.25 for 99 %, with 20 copies of each between regions; classic took 1.04 \
-             times that for half of the messages, with ";
+             the messages and 1.25 for 99 %; classic took 1.04 \
+             times that for half of the messages; ";
         assert!(told.contains(start), "{told}");
+        assert!(told.contains(" 292 copies, 20 of them between regions."), "{told}");
         for group in &mut results.summary {
             group.delivery.t_full_p50_over_floor = None;
         }
