@@ -10,7 +10,7 @@ use rumormill::{Epidemic, Exchange, Stop};
 
 use super::values::given_or;
 use crate::experiment::epidemic::{
-    self, Partner, Policy, RUNS_MAX, SITES, SITES_MAX, Study, TABLES, Table, Verdict, with_k,
+    self, Partner, Policy, RUNS_MAX, SITES, SITES_MAX, Study, TABLES, Table, with_k,
 };
 use crate::experiment::{self, ExperimentError};
 use crate::report::write_file;
@@ -22,7 +22,8 @@ Study the loss of interest in rumours: residue, traffic and delay of each policy
 No processes and no network: in each cycle sites contact others at random, and a site loses interest in a rumour after \
 some contacts with sites that knew it already (Demers et al. 1987, §1.4). So a few sites never receive the rumour. \
 Without flags this reproduces the published tables, with 1000 runs for each row, and checks that residue and traffic \
-are within 10 % or half a unit of the last printed digit; the exit code is 1 if one of them is not.
+are within 10 % or half a unit of the last printed digit; the exit code is 1 if one of them is not. Theory \
+contradicts two published residues, so ours must be within 10 % of the calculated values there.
 
   kv-demo experiment epidemic --k 1,2,3 \\
     --exchange push,pull,push-pull
@@ -122,7 +123,7 @@ impl EpidemicArgs {
             EpidemicFormat::Csv => findings.to_csv(),
         };
         io::stdout().lock().write_all(text.as_bytes())?;
-        match findings.count(Verdict::Outside) {
+        match findings.count_failures() {
             0 => Ok(()),
             outside => Err(NotAsPublished(outside).into()),
         }

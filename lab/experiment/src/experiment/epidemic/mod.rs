@@ -7,6 +7,7 @@
 mod published;
 mod render;
 mod spread;
+mod theory;
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -21,7 +22,7 @@ pub use published::{Printed, Published, SITES, TABLES, Table, Verdict};
 use super::batch::progress_bar;
 use super::interrupt::is_interrupted;
 use crate::summary::Statistics;
-use published::runs_to_judge;
+use published::{TOLERANCE, runs_to_judge};
 use spread::{EpidemicResult, spread};
 
 // Names of earlier versions.
@@ -63,7 +64,7 @@ pub enum Partner {
     Any,
     /// All except the site that the rumour came from. If several sent the rumour in one cycle, the first one counts.
     NotBack,
-    /// As `NotBack`, and no site a second time.
+    /// As `not-back`, and no site a second time.
     Unsent,
 }
 
@@ -284,6 +285,19 @@ impl PolicyResult {
         }
     }
 
+    /// Returns the calculated residue of this policy, if the calculation contradicts the published residue.
+    fn corrected_residue(&self) -> Option<f64> {
+        theory::correct_residue(self.table?, self.k, self.published?.residue)
+    }
+
+    fn is_residue_wrong(&self) -> bool {
+        match (self.residue_is, self.corrected_residue()) {
+            (None | Some(Verdict::TooFew), _) => false,
+            (_, Some(expected)) => (self.residue - expected).abs() > expected * TOLERANCE,
+            (Some(verdict), None) => verdict == Verdict::Outside,
+        }
+    }
+
     fn verdicts(&self) -> impl Iterator<Item = Verdict> {
         self.residue_is.into_iter().chain(self.traffic_is)
     }
@@ -294,6 +308,12 @@ impl Findings {
     #[must_use]
     pub fn count(&self, verdict: Verdict) -> usize {
         self.rows.iter().flat_map(PolicyResult::verdicts).filter(|&found| found == verdict).count()
+    }
+
+    /// Counts the figures that differ from the paper, or from theory where theory contradicts the paper.
+    pub(crate) fn count_failures(&self) -> usize {
+        let traffics = self.rows.iter().filter(|row| row.traffic_is == Some(Verdict::Outside));
+        traffics.count() + self.rows.iter().filter(|row| row.is_residue_wrong()).count()
     }
 }
 

@@ -6,6 +6,9 @@ use serde::Serialize;
 /// Number of sites in the published epidemics.
 pub const SITES: u32 = 1_000;
 
+/// Largest accepted difference from an expected figure, as a share of that figure.
+pub(super) const TOLERANCE: f64 = 0.1;
+
 /// Minimum number of missed sites, over all runs, for the comparison of a residue. With fewer, the random error exceeds
 /// the tolerance of a tenth.
 const MISSED_MIN: u64 = 100;
@@ -38,7 +41,7 @@ impl Printed {
     fn is_near(self, found: f64) -> bool {
         // Keeps the limits themselves inside in spite of floating-point errors.
         const SLACK: f64 = 1.0 + 1e-9;
-        let allowed = self.half_unit().max(self.value() * 0.1) * SLACK;
+        let allowed = self.half_unit().max(self.value() * TOLERANCE) * SLACK;
         (found - self.value()).abs() <= allowed
     }
 }

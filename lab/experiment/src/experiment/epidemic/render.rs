@@ -56,6 +56,14 @@ impl Findings {
             for (row, runs) in rows.iter().filter_map(|row| Some((row, row.runs_to_judge?))) {
                 text.push_str(&format!("few: k = {} is judged with --runs {runs}\n", row.k));
             }
+            for row in rows {
+                let Some(residue) = row.corrected_residue().map(share) else { continue };
+                let outcome = if row.is_residue_wrong() { ": OUT" } else { "" };
+                text.push_str(&format!(
+                    "k = {}: theory gives s = {residue}, which replaces the paper in the exit code{outcome}\n",
+                    row.k
+                ));
+            }
             text.push('\n');
         }
         text.push_str(&wrapped(LEGEND, width));

@@ -161,3 +161,16 @@ fn table_json_and_csv_have_the_same_figures() {
     assert!(lines[1].starts_with("pull,feedback,counter,any,1,"), "{csv}");
     assert!(lines[1].contains(",3.1e-2,2.7,9.97,17.6,"), "{csv}");
 }
+
+#[test]
+fn a_residue_that_theory_contradicts_is_judged_by_the_calculated_value() {
+    let mut findings = small(&policies(&TABLES[1])[4..], 100);
+    assert_eq!(findings.count_failures(), 0, "{findings:?}");
+    let table = findings.to_table_within(WIDTH_MAX);
+    assert!(table.contains("k = 5: theory gives s = 0.00698"), "{table}");
+    // The second value is the published one, so the tolerance has moved, but has not grown.
+    for wrong in [0.0062, 0.008] {
+        findings.rows[0].residue = wrong;
+        assert_eq!(findings.count_failures(), 1, "{wrong}");
+    }
+}
