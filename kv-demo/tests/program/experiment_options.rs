@@ -124,6 +124,32 @@ fn an_experiment_resumes_only_with_the_same_options() {
 }
 
 #[test]
+fn runs_shorter_than_the_gap_between_deaths_have_churn_and_all_modes_face_the_same_deaths() {
+    let dir = Dir::new("short-churn");
+    // A death is due every 5 s, so a node is down at every moment.
+    let flags = "--runtime sim --topology ring --nodes 12 --start known --modes classic,matching \
+                 --churn 100%/min --window 100ms --horizon 100ms";
+    assert_eq!(results(&dir, flags)["observed"]["counts"]["writes_during_churn"], 2);
+    let [classic, matching] = ["classic", "matching"].map(|mode| {
+        let file = dir.path().join(format!("out/runs/ring-n12-{mode}-0/run.json"));
+        let run: Value = serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap();
+        run["outages"][0]["node"].as_u64().unwrap()
+    });
+    assert_eq!(classic, matching);
+}
+
+#[test]
+fn runs_that_were_added_with_other_flags_are_not_compared() {
+    let dir = Dir::new("mixed-runs");
+    let mixed = |flags: &str| {
+        let results = results(&dir, &format!("--runtime sim --resume {flags}"));
+        results["observed"]["mixed_settings"].to_string()
+    };
+    assert_eq!(mixed("--dim 1,2 --modes classic"), "[]");
+    assert_eq!(mixed("--dim 2 --modes matching --loss 5% --window 1s"), r#"["--loss","--window"]"#);
+}
+
+#[test]
 fn under_churn_the_summary_has_the_time_of_the_column_full() {
     let dir = Dir::new("churn-summary");
     let flags = "--runtime sim --modes matching --preset lan --delay uniform:50 --churn 100%/min --messages 20";

@@ -50,6 +50,11 @@ impl ExtraResults {
     pub fn read(path: &Path) -> Result<Self, ReportError> {
         super::read_json(path)
     }
+
+    /// Returns whether the runs differ in their settings, so that they cannot be compared.
+    pub(crate) fn has_mixed_runs(&self) -> bool {
+        self.observed.as_ref().is_some_and(|observed| !observed.mixed_settings.is_empty())
+    }
 }
 
 impl Setup {

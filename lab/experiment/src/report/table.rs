@@ -47,9 +47,9 @@ pub(crate) fn sheets(sections: &[Section<'_>]) -> Vec<Sheet> {
 /// differences are shown.
 pub(crate) fn answers(results: &Results, extra: &ExtraResults) -> Vec<Answer> {
     let mut answers = Vec::from_iter(checks::answer(results, extra));
-    answers.extend(sentences::of(results));
-    // A ranking of runs with different settings would credit the modes with the effect of those settings.
-    if extra.observed.as_ref().is_none_or(|observed| observed.mixed_settings.is_empty()) {
+    // Sentences about runs with different settings would credit the modes with the effect of those settings.
+    if !extra.has_mixed_runs() {
+        answers.extend(sentences::of(results));
         answers.extend(differences::answer(results));
     }
     answers

@@ -73,7 +73,7 @@ pub(crate) fn findings(results: &Results, extra: &ExtraResults) -> Vec<Finding> 
         (FindingKind::Window, spans::window(results)),
         (FindingKind::Overlap, spans::overlap(results)),
         (FindingKind::Delay, settings::delays(results, extra)),
-        (FindingKind::StartOrder, settings::start_order(results)),
+        (FindingKind::StartOrder, settings::start_order(results, extra)),
         (FindingKind::WarmUp, settings::unsettled_routes(results)),
         (FindingKind::Clocks, clocks::warning(results)),
     ];

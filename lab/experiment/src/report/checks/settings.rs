@@ -44,7 +44,11 @@ pub(in crate::report) fn depends_on_start_order(group: &GroupSummary, header: &H
         && group.tick_copies_until_convergence.is_some_and(|copies| copies > 0.0)
 }
 
-pub(super) fn start_order(results: &Results) -> Option<String> {
+pub(super) fn start_order(results: &Results, extra: &ExtraResults) -> Option<String> {
+    // The header omits settings that differ between runs, so the phases of such runs are unknown.
+    if extra.has_mixed_runs() {
+        return None;
+    }
     let modes = name_modes(results, |group| depends_on_start_order(group, &results.header))?;
     Some(format!(
         "The times of {modes} depend on the order of the starts, because the nodes tick in that order. This \
@@ -74,6 +78,8 @@ pub(super) fn ineffective_flags(results: &Results) -> impl Iterator<Item = Strin
         Some(format!("{flag} does not apply to {}.", name_modes(results, ignores)?))
     });
     let unused = [
+        skipped_warm_up(results),
+        untested_recovery(results, overrides),
         unused_ticks(results, overrides),
         unused_piggyback(results, overrides),
         unused_pruning(results, overrides),
@@ -87,6 +93,29 @@ pub(super) fn ineffective_flags(results: &Results) -> impl Iterator<Item = Strin
 fn sent_none(results: &Results, mode: Mode, copies: fn(&GroupSummary) -> Option<f64>) -> bool {
     let groups = results.summary.iter().filter(|group| group.mode == mode);
     common(groups.map(|group| copies(group).is_some_and(|copies| copies <= 0.0))) == Some(true)
+}
+
+fn skipped_warm_up(results: &Results) -> Option<String> {
+    let conditions = results.header.conditions?;
+    let modes = name_modes(results, |group| conditions.warm_in(group.mode) < conditions.warm)?;
+    Some(format!("--warm does not apply to {modes}."))
+}
+
+fn untested_recovery(results: &Results, overrides: Overrides) -> Option<String> {
+    let flags = [overrides.repair.and(Some("--repair")), overrides.floor.and(Some("--floor"))];
+    let flags = join_names(flags.into_iter().flatten())?;
+    let header = &results.header;
+    // A full queue or a real network can also lose copies, which shows as a repair or as a missed node.
+    let has_faults = header.conditions.is_some_and(|it| it.kill.is_some() || it.churn.is_some())
+        || header.world.is_some_and(|world| world.loss_ppm > 0)
+        || !sent_none(results, Mode::Matching, |group| group.delivery.repair_copies)
+        || results
+            .runs
+            .iter()
+            .any(|run| run.mode == Mode::Matching && run.delivery.unreached.is_some());
+    (!has_faults).then(|| {
+        format!("Runs without faults do not show the benefit of {flags}: add --kill or --loss.")
+    })
 }
 
 fn unused_ticks(results: &Results, overrides: Overrides) -> Option<String> {

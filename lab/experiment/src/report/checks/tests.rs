@@ -19,6 +19,7 @@ fn a_flag_is_named_only_where_it_had_no_effect() {
         ("--retransmit 2", "--retransmit does not apply to matching."),
         ("--immediate on", "--immediate does not apply to thesis-classic and thesis-matching."),
         ("--fanout 2", "so --fanout could change only its repair"),
+        ("--repair off", "do not show the benefit of --repair"),
         ("--prune on", "the only message was a flood"),
         ("--phase start", "thesis-matching and classic depend on the order of the starts"),
         ("--phase aligned", ""),
