@@ -176,7 +176,9 @@ impl CompareArgs {
     fn publish(&self, comparison: &Comparison, out: &std::path::Path) -> Outcome {
         let json = serde_json::to_string(comparison)? + "\n";
         let file = out.join(FILE_NAME);
-        let written = write_file(&file, &json);
+        let picture = crate::page::comparison::picture(comparison);
+        let written = write_file(&file, &json)
+            .and_then(|()| write_file(&file.with_extension("svg"), &picture));
         let page = Page { file: out.join(PAGE_NAME), then: self.open.into() };
         let presented = finish_comparison(comparison, self.format, &page);
         written?;

@@ -8,7 +8,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use kv_config::exit::Outcome;
 use kv_config::flag_values::{self, Listed, unlisted};
 use kv_config::settings::{self, IneffectiveSetting};
-use kv_config::{Mode, Overrides, Preset};
+use kv_config::{Mode, Overrides, Phase, Preset};
 use rumormill_sim::Ratio;
 
 use super::calibrate::CalibrateArgs;
@@ -22,7 +22,7 @@ use super::report::{PAGE_NAME, Page, finish};
 use super::values::{OutputFormat, RunBudget, dimension, given_or};
 use crate::experiment::{
     self, Bandwidth, Churn, Conditions, Continue, Delay, ExtraOptionError, ExtraOptions, Keep,
-    Kill, MESSAGES_MAX, Options, Payload, Place, RATE_MAX, Start, WorldPlan,
+    Kill, MESSAGES_MAX, Options, Payload, Place, RATE_MAX, Start, SuitePlan, WorldPlan,
 };
 use crate::metrics::Runtime;
 use crate::topology::{
@@ -33,6 +33,9 @@ use crate::trace::TraceFormat;
 /// The work of a run is its nodes times its messages: by default, 16 nodes and one message. With 30 runs, Student's
 /// interval also holds for skewed times.
 const RUN_BUDGET: RunBudget = RunBudget { runs_max: 30, usual_work: 16 };
+
+/// Default of `--horizon`, in milliseconds.
+const HORIZON_MS: u32 = 20_000;
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -48,7 +51,7 @@ pub struct ExperimentArgs {
     #[command(flatten)]
     files: FileArgs,
     /// Dimension: 2^D nodes; several are separated by commas [default: 4, with --quick 3, with --suite 2 to
-    /// 10]
+    /// 10, but to 6 for a bus or ring]
     #[arg(long, value_name = "D", value_delimiter = ',', value_parser = dimension())]
     dim: Vec<u32>,
     /// Number of nodes, instead of a dimension; several are separated by commas
@@ -59,7 +62,7 @@ pub struct ExperimentArgs {
     #[arg(long, value_name = "LIST", value_parser = flag_values::modes)]
     modes: Vec<Listed<Mode>>,
     /// Number of runs for each mode and network [default: 5, in virtual time up to 30, depending on the
-    /// nodes and messages, with --quick 1, with --suite 20]
+    /// nodes and messages, with --quick 1, with --suite 20, but fewer on large networks]
     #[arg(long, value_name = "R", value_parser = clap::value_parser!(u32).range(1..))]
     repeat: Option<u32>,
     /// Defaults for intervals, fan-out and limits
@@ -67,12 +70,13 @@ pub struct ExperimentArgs {
     preset: Preset,
     #[command(flatten)]
     overrides: Overrides,
-    /// Time after the write during which copies are counted [default: the preset's, for thesis D seconds]
+    /// Time after the write during which copies are counted [default: the preset's, for thesis D seconds; with
+    /// --suite long enough for the slowest mode, up to 40s]
     #[arg(long, value_name = "TIME", value_parser = kv_config::millis)]
     window: Option<u32>,
-    /// Maximum time to wait for the last receipt
-    #[arg(long, value_name = "TIME", value_parser = kv_config::millis, default_value = "20s")]
-    horizon: u32,
+    /// Maximum time to wait for the last receipt [default: 20s, with --suite at least the window]
+    #[arg(long, value_name = "TIME", value_parser = kv_config::millis)]
+    horizon: Option<u32>,
     /// Time between the starts of two nodes; if ticks count from the start, as memberlist's do, this
     /// determines their phase. Without effect with --phase aligned
     #[arg(long, value_name = "TIME", value_parser = kv_config::millis, default_value = "20ms")]
@@ -100,9 +104,9 @@ pub struct ExperimentArgs {
     seed: Option<u64>,
     /// Latency of datagrams: none, uniform:MS, thesis (25 ms inside and 250 ms between four contiguous
     /// groups), regions (as between 18 cities on all continents) or file (the network's file has a value for
-    /// each link). Processes delay their datagrams accordingly
-    #[arg(long, value_name = "DELAY", default_value = "none")]
-    delay: Delay,
+    /// each link). Processes delay their datagrams accordingly [default: none, with --suite thesis]
+    #[arg(long, value_name = "DELAY")]
+    delay: Option<Delay>,
     /// Take the latencies from a square matrix of round trips in milliseconds: a line for each host, without
     /// names, with blanks, commas or semicolons between the numbers. The first node is on the first host, and
     /// so on in turn. Where a value is missing (- or negative), that of the opposite direction counts
@@ -121,12 +125,13 @@ pub struct ExperimentArgs {
     #[arg(long, value_name = "P", default_value = "0")]
     loss: Ratio,
     /// Virtual time only: members that the nodes know at the start, none (join) or all (known). The latter
-    /// saves the time and memory for thousands of nodes to join
-    #[arg(long, value_name = "HOW", default_value = "join")]
-    start: Start,
+    /// saves the time and memory for thousands of nodes to join [default: join, with --suite known]
+    #[arg(long, value_name = "HOW")]
+    start: Option<Start>,
     #[command(flatten)]
     load: LoadArgs,
-    /// Run everything that the original's batch script ran; runs already finished in --out are not repeated
+    /// Measure time and load against size, and say which gossip wins on each topology. This makes --phase
+    /// random the default. Runs already finished in --out are not repeated
     #[arg(long)]
     suite: Option<Suite>,
     /// Resume the interrupted experiment in --out
@@ -196,7 +201,7 @@ fn rate(text: &str) -> Result<NonZeroU32, String> {
 /// Predefined list of runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Suite {
-    /// Bus, ring and hypercube of 4 to 1024 nodes.
+    /// The hypercubes, buses and rings of the thesis.
     Thesis,
 }
 
@@ -330,17 +335,20 @@ impl ExperimentArgs {
             (false, false) => (Keep::Traces, Continue::Never),
         };
         let out = || if is_suite { PathBuf::from("out/suite") } else { next_free_dir() };
-        let (overrides, modes) = (self.overrides, self.modes()?);
+        let (mut overrides, modes) = (self.overrides, self.modes()?);
+        // If ticks counted from each node's start, the order of the starts would decide the ranking on a bus.
+        overrides.phase = overrides.phase.or(is_suite.then_some(Phase::Random));
+        let is_known = is_suite && place.runtime() == Runtime::Sim;
         let limited = overrides.limited().chain((warm > 0).then_some(settings::WARM));
         settings::check(limited, settings::Source::Flags, &modes, overrides)?;
         let graphs = self.graphs()?;
-        if self.delay == Delay::File {
+        if self.delay() == Delay::File {
             graphs.iter().try_for_each(|graph| check_delays(graph))?;
         }
         let nodes = graphs.iter().map(|graph| graph.nodes()).max().unwrap_or_default();
         let work = nodes as u64 * u64::from(warm + messages);
         let repeats = match (self.suite, self.quick) {
-            (Some(Suite::Thesis), _) => 20,
+            (Some(Suite::Thesis), _) => SuitePlan::REPEATS,
             (None, true) => 1,
             (None, false) => RUN_BUDGET.repeats(place.runtime(), nodes, work),
         };
@@ -354,8 +362,8 @@ impl ExperimentArgs {
             override_words: overrides.words(),
             conditions: self.load.conditions(),
             window_ms: self.window.map(u64::from),
-            horizon_ms: self.horizon.into(),
-            start: self.start,
+            horizon_ms: self.horizon.unwrap_or(HORIZON_MS).into(),
+            start: self.start.unwrap_or(if is_known { Start::Known } else { Start::Join }),
             spacing_ms: self.spacing.into(),
             warm_up_ms: self.warm_up.into(),
             calibrate_rounds: self.calibrate_rounds,
@@ -372,6 +380,10 @@ impl ExperimentArgs {
     fn extra_options(&self, options: &Options) -> Result<ExtraOptions, ExperimentArgsError> {
         let mut extra = ExtraOptions::default();
         (extra.payload, extra.bandwidth) = (self.payload, self.bandwidth);
+        extra.suite = self.suite.map(|Suite::Thesis| SuitePlan {
+            limits_repeats: self.repeat.is_none(),
+            extends_horizon: self.horizon.is_none(),
+        });
         extra.check(options)?;
         let matrix = self.round_trips.as_deref().map(RoundTrips::read).transpose()?;
         extra.round_trips = matrix.map(Arc::new);
@@ -398,7 +410,7 @@ impl ExperimentArgs {
     /// Builds the graphs, sorted by topology.
     fn graphs(&self) -> Result<Vec<Arc<Graph>>, SourceError> {
         let (topologies, dims) = match (self.suite, self.quick) {
-            (Some(Suite::Thesis), _) => (Topology::ORIGINAL.to_vec(), (2..=10).collect()),
+            (Some(Suite::Thesis), _) => (Topology::ORIGINAL.to_vec(), SuitePlan::DIMS.collect()),
             (None, true) => (vec![Topology::Hypercube], vec![3]),
             (None, false) => (vec![Topology::Hypercube], vec![4]),
         };
@@ -406,13 +418,20 @@ impl ExperimentArgs {
         let dims = given_or(&self.dim, &dims).into_iter().map(node_count).collect();
         let sizes = if self.nodes.is_empty() { dims } else { given_or(&self.nodes, &[]) };
         let topologies = given_or(&self.topology, &rules);
-        let graphs = self.files.graphs(&topologies, &sizes, self.seed(), self.delay)?;
+        let mut graphs = self.files.graphs(&topologies, &sizes, self.seed(), self.delay())?;
+        if self.suite.is_some() && self.dim.is_empty() && self.nodes.is_empty() {
+            graphs.retain(SuitePlan::includes);
+        }
         Ok(graphs.into_iter().map(Arc::new).collect())
     }
 
     /// Whether the seed has an effect on an experiment with processes.
     fn draws(&self) -> bool {
         self.load.kill.is_some() || self.topology.iter().any(Source::is_drawn)
+    }
+
+    fn delay(&self) -> Delay {
+        self.delay.unwrap_or(if self.suite.is_some() { Delay::Thesis } else { Delay::None })
     }
 
     fn seed(&self) -> u64 {
@@ -428,20 +447,20 @@ impl ExperimentArgs {
         match runtime {
             Runtime::Sim if self.hosts.plan().is_some() => Err(RuntimeMismatch::NotForWorlds),
             Runtime::Sim => {
-                let world = WorldPlan { seed: self.seed(), delay: self.delay, loss_ppm };
+                let world = WorldPlan { seed: self.seed(), delay: self.delay(), loss_ppm };
                 Ok(Place::World(world))
             }
             Runtime::Udp if self.seed.is_some() && !self.draws() => {
                 Err(RuntimeMismatch::NotForProcesses("--seed"))
             }
             Runtime::Udp if loss_ppm != 0 => Err(RuntimeMismatch::NotForProcesses("--loss")),
-            Runtime::Udp if self.start != Start::Join => {
+            Runtime::Udp if self.start == Some(Start::Known) => {
                 Err(RuntimeMismatch::NotForProcesses("--start"))
             }
             Runtime::Udp if self.load.churn.is_some() => {
                 Err(RuntimeMismatch::NotForProcesses("--churn"))
             }
-            Runtime::Udp if self.delay != Delay::None => Ok(Place::Delayed(self.delay)),
+            Runtime::Udp if self.delay() != Delay::None => Ok(Place::Delayed(self.delay())),
             Runtime::Udp => Ok(Place::Processes),
         }
     }

@@ -131,9 +131,13 @@ impl Batch<'_> {
             let label = label(&plan.file.run);
             match self.run_one(plan, &label, execute) {
                 Ok(figures) => {
-                    say(self.bar, &line(&label, &figures, self.floods));
+                    let finished = progress.finished.fetch_add(1, Ordering::SeqCst) + 1;
+                    if self.extra.suite.is_none() {
+                        say(self.bar, &line(&label, &figures, self.floods));
+                    } else if let Some(line) = milestone(plans, finished) {
+                        say(self.bar, &line);
+                    }
                     self.bar.inc(1);
-                    progress.finished.fetch_add(1, Ordering::SeqCst);
                     lock(&progress.figures).extend(figures);
                 }
                 Err(error) => {
@@ -202,6 +206,19 @@ fn line(label: &str, figures: &[RunFigures], floods: &[Flood]) -> String {
         floods.iter().find(|flood| (flood.topology, flood.nodes) == (run.topology, run.nodes));
     let flood = flood.map_or(String::new(), |flood| format!(", flood {:.1} ms", flood.median_ms));
     format!("{label:<32} rate {rate:.2}, {time}{flood}")
+}
+
+/// Formats the progress whenever another twentieth of the work is done. A suite has too many runs for a line each, and
+/// their number says little, because the work of a run grows with its nodes and its window.
+fn milestone(plans: &[RunPlan], finished: usize) -> Option<String> {
+    let work = |runs: usize| -> u64 {
+        let runs = plans.iter().take(runs).map(|plan| plan.file.run);
+        runs.map(|run| u64::from(run.nodes) * run.window_ms).sum()
+    };
+    let all = plans.len();
+    let [before, now] = [finished - 1, finished].map(|runs| 20 * work(runs) / work(all).max(1));
+    (now > before)
+        .then(|| format!("{:>3} % of the work is done ({finished} of {all} runs)", 5 * now))
 }
 
 /// Formats the time and memory taken by runs in virtual time.

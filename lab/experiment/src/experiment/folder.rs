@@ -185,7 +185,7 @@ pub(super) fn write_setup(out: &Path, setup: &Setup) -> Result<(), FileError> {
     }
     if run_dirs(out).is_ok() {
         return Err(FileError::at(out)(
-            "contains runs with another --payload, --bandwidth or --round-trips: name another --out",
+            "contains runs with another --payload, --bandwidth, --round-trips or --suite: name another --out",
         ));
     }
     run::write_json(&setup_path(out), setup)

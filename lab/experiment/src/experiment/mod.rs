@@ -20,6 +20,7 @@ mod processes;
 pub mod run;
 mod run_driver;
 mod simulated_nodes;
+mod suite;
 mod udp_check;
 
 use std::path::Path;
@@ -44,6 +45,7 @@ pub use interrupt::{EXIT_INTERRUPTED, catch_interrupts, is_interrupted};
 pub use options::{Continue, Options, Place};
 pub use page::write_page;
 pub use run::{Keep, Start};
+pub(crate) use suite::SuitePlan;
 
 // Names of earlier versions.
 pub use agent_pool::AgentPool as Crew;
@@ -82,7 +84,10 @@ pub fn run_all_with(
         Some(matrix) => with_round_trips(options, matrix)?,
         None => options.clone(),
     };
-    let plans = plans::of(options)?;
+    let mut plans = plans::of(options)?;
+    if let Some(suite) = extra.suite {
+        suite.apply(options, &mut plans);
+    }
     if options.go_on == Continue::Never && folder::run_dirs(&options.out).is_ok() {
         return Err(ExperimentError::Occupied { out: options.out.clone() });
     }
@@ -113,7 +118,8 @@ fn run_plans(
     extra: &ExtraOptions,
     plans: &[RunPlan],
 ) -> Result<Results, ExperimentError> {
-    let setup = Setup::new(extra.payload, extra.bandwidth, extra.round_trips.as_deref());
+    let mut setup = Setup::new(extra.payload, extra.bandwidth, extra.round_trips.as_deref());
+    setup.is_suite = extra.suite.is_some();
     folder::write_setup(&options.out, &setup)?;
     folder::write_graphs(&options.out, &options.graphs)?;
     let bar = progress_bar(plans.len());

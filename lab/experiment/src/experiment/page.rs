@@ -31,8 +31,15 @@ pub fn write_page(out: &Path, results: &Results, file: &Path) -> Result<(), Expe
     // A caller may have computed the results without writing them.
     let stored = Some(out.join("results.json")).filter(|path| path.exists());
     let extra = stored.map(|path| ExtraResults::read(&path)).transpose()?.unwrap_or_default();
-    report::write_file(file, &page::render_with(results, &extra, &shown))?;
-    Ok(())
+    let replay = || page::render_with(results, &extra, &shown);
+    if !extra.setup.is_suite {
+        return Ok(report::write_file(file, &replay())?);
+    }
+    // The suite has runs to replay only if the user asked it to keep their traces.
+    if !shown.is_empty() {
+        report::write_file(&out.join("replay.html"), &replay())?;
+    }
+    Ok(report::write_file(file, &page::suite::render(results, &extra))?)
 }
 
 /// Prepares a run for the page. `None` if only the results were kept.

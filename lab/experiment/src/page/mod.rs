@@ -1,5 +1,5 @@
 //! Page of an experiment: the [interactive page](PLAY), starting with recorded runs. The summary of the report stands
-//! above the runs, and its tables below.
+//! above the runs, and its plots and tables below.
 //!
 //! This module is pure: the same results and histories give the same bytes.
 //!
@@ -9,7 +9,10 @@
 
 mod below;
 pub mod comparison;
+mod document;
 mod film;
+mod plots;
+pub(crate) mod suite;
 mod summary;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -97,7 +100,8 @@ pub(crate) fn render_with(results: &Results, extra: &ExtraResults, shown: &[Show
     let (middle, tail) = rest.split_once(DATA).expect("the page has a place for data");
     let place = DATA.trim_end_matches("null<");
     let below = format!(
-        "<section aria-labelledby=\"figures\">\n<h2 id=\"figures\">Figures</h2>\n{}{}</section>",
+        "{}<section aria-labelledby=\"figures\">\n<h2 id=\"figures\">Figures</h2>\n{}{}</section>",
+        plots::render(results),
         left_out(results, shown),
         below::tables(results, extra)
     );

@@ -98,6 +98,13 @@ fn the_answers_stand_above_the_replay() {
 }
 
 #[test]
+fn the_page_shows_both_plots_of_each_network() {
+    let page = page(&results(), 10);
+    assert_eq!(page.matches("<svg width=\"900\"").count(), 2 * 2);
+    assert!(!page.contains("further plots"));
+}
+
+#[test]
 fn the_same_results_give_the_same_page() {
     assert_eq!(page(&results(), 10), page(&results(), 10));
 }

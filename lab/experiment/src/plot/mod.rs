@@ -8,6 +8,7 @@ mod infection;
 mod leaders;
 mod load;
 mod orders;
+mod sizes;
 
 use clap::ValueEnum;
 
@@ -20,6 +21,7 @@ pub use infection::infection_curves;
 pub(crate) use leaders::{Band, leader_bands};
 pub use load::load_bars;
 pub(crate) use orders::{OrderPoint, order_curves};
+pub(crate) use sizes::size_curves;
 
 /// Scale of the time axis of [`infection_curves`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]

@@ -26,6 +26,9 @@ pub(crate) struct Setup {
     payload_bytes: Option<Payload>,
     bandwidth_bits_per_second: Option<Bandwidth>,
     round_trips: Option<MatrixSource>,
+    /// Whether the runs belong to the thesis' suite, which has its own summary and page.
+    #[serde(default, rename = "suite", skip_serializing_if = "core::ops::Not::not")]
+    pub(crate) is_suite: bool,
 }
 
 /// Origin of a matrix of round trips.
@@ -58,6 +61,7 @@ impl Setup {
             payload_bytes: payload,
             bandwidth_bits_per_second: bandwidth,
             round_trips: matrix.map(|it| MatrixSource { file: it.file_name(), hosts: it.hosts() }),
+            is_suite: false,
         }
     }
 

@@ -14,6 +14,7 @@ pub mod original;
 mod placement;
 mod sentences;
 mod short;
+pub(crate) mod suite;
 pub(crate) mod table;
 mod world;
 

@@ -92,6 +92,9 @@ impl Results {
     /// Formats the summary as [`to_table_within`](Self::to_table_within) does, with the further results.
     #[must_use]
     pub fn to_table_with(&self, extra: &ExtraResults, width: usize) -> String {
+        if extra.setup.is_suite {
+            return super::suite::to_text(self, extra, width);
+        }
         let sections = sections(self);
         // A paragraph may contain text of a user, so it is escaped and wrapped again.
         let paragraph =

@@ -3,6 +3,7 @@
 //! All drawings of a page have the same positions, the same links and the same scale, so that a reader can compare any
 //! link between them.
 
+use super::super::document;
 use super::layout::{HEIGHT, Layout, Position, WIDTH};
 use crate::compare::{Comparison, Failure, Link, Row, RowFigures, Targets};
 use crate::markup::escaped;
@@ -19,6 +20,9 @@ const CHAIN_LINKS_MAX: usize = 2_048;
 /// Width of a link with hardly any load.
 const THINNEST: f64 = 0.7;
 
+/// Style sheet of the drawings.
+pub(super) const STYLE: &str = include_str!("network.css");
+
 /// Renders the drawings with their legend, and a note on what they leave out.
 pub(super) fn section(comparison: &Comparison) -> String {
     let rows = rows_to_draw(comparison);
@@ -30,6 +34,41 @@ pub(super) fn section(comparison: &Comparison) -> String {
          {}<div class=\"cards\">\n{panels}</div>\n<div class=\"notes\">\n{}</div>\n",
         drawing.legend(),
         drawing.notes()
+    )
+}
+
+/// Renders the drawings side by side as an SVG file, which has its own background and follows the reader's theme.
+pub(crate) fn picture(comparison: &Comparison) -> String {
+    const MARGIN: f64 = 16.0;
+    let rows = rows_to_draw(comparison);
+    let drawing = NetworkDrawing::new(comparison, &rows);
+    let (mut panels, mut width) = (String::new(), 0.0);
+    for figures in rows {
+        panels += &format!(
+            include_str!("panel.svg"),
+            middle = width + MARGIN + WIDTH / 2.0,
+            left = -WIDTH / 2.0,
+            colour = colour(figures),
+            title = drawing.title(figures),
+            row = figures.row,
+            // XML lacks the named entities of HTML.
+            shapes = drawing.shapes(figures).replace("&nbsp;", " "),
+            crossings = figures.crossings,
+            time = missed(figures)
+                .unwrap_or_else(|| format!("{} ms to reach all nodes", figures.time_ms)),
+        );
+        width += WIDTH + 2.0 * MARGIN;
+    }
+    let sample = match (drawing.links.len(), comparison.network.links.len()) {
+        (drawn, all) if drawn < all => format!(" Only {drawn} of {all} are drawn."),
+        _ => String::new(),
+    };
+    format!(
+        include_str!("picture.svg"),
+        width = width,
+        style = [document::palette(), STYLE].concat(),
+        panels = panels,
+        sample = sample,
     )
 }
 
@@ -90,6 +129,28 @@ impl<'a> NetworkDrawing<'a> {
 
     /// Renders the drawing of one row, with its title and figures.
     fn panel(&self, figures: &RowFigures) -> String {
+        let title = self.title(figures);
+        let (busiest, load) = busiest_link(figures);
+        let place = match figures.link_copies.iter().filter(|&&other| other >= load).count() {
+            1 => format!("the link {}", self.link_name(busiest)),
+            links => format!("{links} links"),
+        };
+        let reached = missed(figures).map(|text| format!(" <b>{text}</b>")).unwrap_or_default();
+        format!(
+            "<figure class=\"panel\">\n<h3 class=\"{}\">{title}</h3>\n<p class=\"way\">{row}</p>\n\
+             <svg class=\"network\" viewBox=\"0 0 {WIDTH} {HEIGHT}\" role=\"img\" \
+             aria-label=\"Load of each link: {row}\">\n{}</svg>\n\
+             <figcaption><b>{} link crossings</b> per broadcast. The highest mean load is {}, on {place}.\
+             {reached}</figcaption>\n</figure>\n",
+            colour(figures),
+            self.shapes(figures),
+            figures.crossings,
+            number(load),
+            row = figures.row,
+        )
+    }
+
+    fn title(&self, figures: &RowFigures) -> String {
         let fanout = self.comparison.unusual_fanout().map(|it| format!(", but with fanout {it}"));
         let classic = format!("Classic gossip{}", fanout.unwrap_or_default());
         let title = match figures.row {
@@ -99,37 +160,17 @@ impl<'a> NetworkDrawing<'a> {
             row if row.targets() == Targets::Neighbours => "Matching",
             _ => "Not matching",
         };
-        let (busiest, load) = busiest_link(figures);
-        let place = match figures.link_copies.iter().filter(|&&other| other >= load).count() {
-            1 => format!("the link {}", self.link_name(busiest)),
-            links => format!("{links} links"),
-        };
-        let reached = match figures.reached_percent.mean {
-            percent if percent < 100.0 => {
-                format!(
-                    " <b>Only {} % of the nodes were reached.</b>",
-                    (percent * 10.0).floor() / 10.0
-                )
-            }
-            _ => String::new(),
-        };
+        title.to_owned()
+    }
+
+    /// Draws the links with the loads of one row, and the nodes.
+    fn shapes(&self, figures: &RowFigures) -> String {
         let mut links = self.links.clone();
         // Busy links are drawn last, so that idle ones cannot cover them.
         links.sort_by(|&a, &b| figures.link_copies[a].total_cmp(&figures.link_copies[b]));
         let links: String =
             links.into_iter().map(|link| self.link(link, figures.link_copies[link])).collect();
-        format!(
-            "<figure class=\"panel\">\n<h3 class=\"{}\">{title}</h3>\n<p class=\"way\">{row}</p>\n\
-             <svg class=\"network\" viewBox=\"0 0 {WIDTH} {HEIGHT}\" role=\"img\" \
-             aria-label=\"Load of each link: {row}\">\n{links}{}</svg>\n\
-             <figcaption><b>{} link crossings</b> per broadcast. The highest mean load is {}, on {place}.\
-             {reached}</figcaption>\n</figure>\n",
-            if figures.row.targets() == Targets::Neighbours { "matching" } else { "classic" },
-            self.nodes(),
-            figures.crossings,
-            number(load),
-            row = figures.row,
-        )
+        links + &self.nodes()
     }
 
     fn link(&self, link: usize, load: f64) -> String {
@@ -238,6 +279,17 @@ impl<'a> NetworkDrawing<'a> {
         }
         notes
     }
+}
+
+/// Returns the name of a row's colour in the style sheet.
+fn colour(figures: &RowFigures) -> &'static str {
+    if figures.row.targets() == Targets::Neighbours { "matching" } else { "classic" }
+}
+
+/// Returns a warning if a row did not reach all nodes.
+fn missed(figures: &RowFigures) -> Option<String> {
+    let percent = (figures.reached_percent.mean * 10.0).floor() / 10.0;
+    (percent < 100.0).then(|| format!("Only {percent} % of the nodes were reached."))
 }
 
 /// Returns the index and the load of the link with the highest mean load.

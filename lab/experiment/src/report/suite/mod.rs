@@ -1,0 +1,171 @@
+//! The answer of the thesis' suite, which the terminal and the page share.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `series` | time and load of each mode against size |
+//! | `verdicts` | the sentences on which of two modes is faster, and which is cheaper |
+
+mod series;
+mod verdicts;
+
+use kv_config::Mode;
+use kv_config::table::{Column, NONE, Sheet};
+use kv_config::terminal::escape;
+
+use super::sentences::{recipients, timing};
+use super::short::range;
+use super::{ExtraResults, Header, Results};
+use crate::prose;
+use crate::world::Delay;
+use series::ModeRuns;
+
+pub(crate) use series::{Figure, Series};
+pub(crate) use verdicts::{Statement, TopologyVerdicts};
+
+/// A comparison of two modes on all topologies.
+pub(crate) struct Contest {
+    pub(crate) heading: String,
+    /// What distinguishes the two modes.
+    pub(crate) explanation: String,
+    pub(crate) topologies: Vec<TopologyVerdicts>,
+}
+
+/// Compares each pair of modes that ran. The pair of the thesis comes first.
+pub(crate) fn contests(all: &[Series<'_>], header: &Header) -> Vec<Contest> {
+    let pairs = [
+        ("The thesis", [Mode::ThesisMatching, Mode::ThesisClassic]),
+        ("Like for like", [Mode::ThesisMatching, Mode::Classic]),
+        ("Rumormill", [Mode::Matching, Mode::Classic]),
+    ];
+    let describe = |mode| {
+        let runs = all.iter().flat_map(|series| &series.networks).find_map(|it| it.mode(mode))?;
+        let (whom, when) = (recipients(runs.group), timing(runs.group, header));
+        Some(format!("{mode} sends {whom} {when}, and {}.", duplicates(mode, header)))
+    };
+    let contest = |(name, [a, b]): (&str, [Mode; 2])| {
+        Some(Contest {
+            heading: format!("{name}: {a} against {b}"),
+            explanation: format!("{} {}", describe(a)?, describe(b)?),
+            topologies: all.iter().filter_map(|it| TopologyVerdicts::of(it, [a, b])).collect(),
+        })
+    };
+    pairs.into_iter().filter_map(contest).collect()
+}
+
+/// Says what a mode does with a duplicate, which determines most of its load.
+fn duplicates(mode: Mode, header: &Header) -> &'static str {
+    let has = |value| header.overrides.windows(2).any(|words| words == ["--dedup", value]);
+    let forwards = match mode {
+        Mode::Matching => false,
+        Mode::ThesisClassic => !has("on"),
+        Mode::ThesisMatching | Mode::Classic => has("off"),
+    };
+    if forwards { "forwards duplicates without end" } else { "drops duplicates" }
+}
+
+/// Returns the warnings that a reader must see before any verdict.
+pub(crate) fn warnings(results: &Results, extra: &ExtraResults) -> Vec<String> {
+    let _ = extra;
+    super::caveats::unsettled(results).into_iter().chain(super::clocks::warning(results)).collect()
+}
+
+/// Describes the conditions of the runs, and the meaning of the figures.
+pub(crate) fn method(results: &Results, extra: &ExtraResults) -> String {
+    let header = &results.header;
+    let mut sentences = vec![format!(
+        "The time runs until the last node has the message, and the load counts all copies in the window. Figures \
+         are means with 95 % confidence intervals (runs per mode and network: {}). A verdict needs a difference \
+         whose own interval excludes zero, and holds for the smaller sizes unless they are named.",
+        range(results.summary.iter().map(|group| group.repeats))
+    )];
+    sentences.extend(header.interval_ms.map(|ms| format!("Nodes tick every {ms} ms.")));
+    if header.world.map(|world| world.delay).or(header.delay) == Some(Delay::Thesis) {
+        let text =
+            "A datagram takes 25 ms within each quarter of the nodes, and 250 ms between quarters.";
+        sentences.push(text.to_owned());
+    }
+    sentences.extend(header.world.map(|world| format!("Virtual time: {world}.")));
+    sentences.extend(header.delay.map(|delay| format!("Nodes held datagrams back: {delay}.")));
+    let mut flags = header.overrides.clone();
+    flags.extend(header.conditions.map(|conditions| conditions.to_string()));
+    sentences.extend((!flags.is_empty()).then(|| format!("The runs had {}.", flags.join(" "))));
+    sentences.extend(extra.setup.notes());
+    sentences.extend(extra.placements.last().map(super::Placement::describe));
+    sentences.join(" ")
+}
+
+/// Builds the table of one topology.
+pub(crate) fn sheet(series: &Series<'_>) -> Sheet {
+    const COLUMNS: [Column; 7] = [
+        Column::new("nodes", 2),
+        Column::words("mode"),
+        Column::new("time", 2),
+        Column::new("copies", 2),
+        Column::new("window", 2),
+        Column::new("reached", 2),
+        Column::new("runs", 2),
+    ];
+    let row = |runs: &ModeRuns<'_>| {
+        let cell = |figure| runs.estimate(figure).map_or(NONE.to_owned(), |it| figure.format(it));
+        vec![
+            runs.group.nodes.to_string(),
+            runs.group.mode.to_string(),
+            cell(Figure::Time),
+            cell(Figure::Load),
+            window(runs),
+            runs.reach(),
+            runs.group.repeats.to_string(),
+        ]
+    };
+    Sheet::new(&COLUMNS, series.networks.iter().flat_map(|it| &it.modes).map(row).collect())
+}
+
+fn window(runs: &ModeRuns<'_>) -> String {
+    let remark = if runs.outlasts_window { " (too short)" } else { "" };
+    format!("{} s{remark}", runs.window_ms as f64 / 1_000.0)
+}
+
+/// Formats the answer for a terminal of the given width.
+pub(super) fn to_text(results: &Results, extra: &ExtraResults, width: usize) -> String {
+    let paragraph = |text: &str| prose::wrap(&escape(text), width);
+    let list = |heading: &str, items: Vec<String>| {
+        let items: Vec<String> = items.iter().map(|item| escape(item).into_owned()).collect();
+        prose::list(&escape(heading), &items, width)
+    };
+    let all = Series::all(results);
+    let mut blocks: Vec<String> = warnings(results, extra).iter().map(|it| paragraph(it)).collect();
+    for Contest { heading, topologies, .. } in contests(&all, &results.header) {
+        let item = |TopologyVerdicts { title, statements: [time, load] }| {
+            let (on_time, on_load) = (time.claim, load.opening());
+            format!("On the {title}, {on_time}: {} {on_load}: {}", time.evidence, load.evidence)
+        };
+        blocks.push(list(&heading, topologies.into_iter().map(item).collect()));
+    }
+    if let Some(series) = all.first()
+        && let Some(network) = series.networks.last()
+    {
+        let heading = format!("Each mode on the {} of {} nodes", series.topology, network.nodes);
+        let items = network.modes.iter().rev().map(|runs| describe_mode(runs, &results.header));
+        blocks.push(list(&heading, items.collect()));
+    }
+    blocks.push(paragraph(&method(results, extra)));
+    blocks.join("\n")
+}
+
+fn describe_mode(runs: &ModeRuns<'_>, header: &Header) -> String {
+    let group = runs.group;
+    let (whom, when) = (recipients(group), timing(group, header));
+    let duplicates = duplicates(group.mode, header);
+    let mut text =
+        format!("{} ({whom}, {when}, {duplicates}) reached {}", group.mode, runs.reach());
+    if let Some(time) = runs.estimate(Figure::Time) {
+        text += &format!(" in {}", Figure::Time.format(time));
+    }
+    if let Some(load) = runs.estimate(Figure::Load) {
+        text += &format!(". It sent {} copies in {}", Figure::Load.format(load), window(runs));
+    }
+    text + "."
+}
+
+#[cfg(test)]
+mod tests;
