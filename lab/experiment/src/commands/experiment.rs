@@ -8,6 +8,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use kv_config::exit::Outcome;
 use kv_config::flag_values::{self, Listed, unlisted};
 use kv_config::settings::{self, IneffectiveSetting};
+use kv_config::terminal::tell;
 use kv_config::{Mode, Overrides, Phase, Preset};
 use rumormill_sim::Ratio;
 
@@ -33,9 +34,6 @@ use crate::trace::TraceFormat;
 /// The work of a run is its nodes times its messages: by default, 16 nodes and one message. With 30 runs, Student's
 /// interval also holds for skewed times.
 const RUN_BUDGET: RunBudget = RunBudget { runs_max: 30, usual_work: 16 };
-
-/// Default of `--horizon`, in milliseconds.
-const HORIZON_MS: u32 = 20_000;
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -74,13 +72,13 @@ pub struct ExperimentArgs {
     /// --suite long enough for the slowest mode, up to 40s]
     #[arg(long, value_name = "TIME", value_parser = kv_config::millis)]
     window: Option<u32>,
-    /// Maximum time to wait for the last receipt [default: 20s, with --suite at least the window]
+    /// Maximum time to wait for the last receipt [default: 20s, with --suite 40s]
     #[arg(long, value_name = "TIME", value_parser = kv_config::millis)]
     horizon: Option<u32>,
     /// Time between the starts of two nodes; if ticks count from the start, as memberlist's do, this
-    /// determines their phase. Without effect with --phase aligned
-    #[arg(long, value_name = "TIME", value_parser = kv_config::millis, default_value = "20ms")]
-    spacing: u32,
+    /// determines their phase. Without effect with --phase aligned [default: 20ms]
+    #[arg(long, value_name = "TIME", value_parser = kv_config::millis)]
+    spacing: Option<u32>,
     #[command(flatten)]
     hosts: HostsArgs,
     /// Minimum time between the first start and the write. Probes count from the start, too: this determines
@@ -88,9 +86,9 @@ pub struct ExperimentArgs {
     #[arg(long, value_name = "TIME", value_parser = kv_config::pause, default_value = "0")]
     warm_up: u32,
     /// Number of rounds of a bare flood, which shows the minimum time on this machine; 0 turns it off. With
-    /// --delay and in virtual time, the duration is computed
-    #[arg(long, value_name = "N", default_value_t = 20)]
-    calibrate_rounds: u32,
+    /// --delay and in virtual time, the duration is computed [default: 20]
+    #[arg(long, value_name = "N")]
+    calibrate_rounds: Option<u32>,
     /// Format of the traces; the original's scripts read `thesis`
     #[arg(long, default_value = "json")]
     trace_format: TraceFormat,
@@ -147,7 +145,7 @@ pub struct ExperimentArgs {
     /// Output format
     #[arg(long, default_value = "table")]
     format: OutputFormat,
-    /// Run a small, fast experiment: 8 nodes, one repeat
+    /// Run a small, fast experiment: 8 nodes, one repeat. With --suite, stop at 16 nodes
     #[arg(long)]
     quick: bool,
     /// Open the page in a browser at the end
@@ -173,8 +171,8 @@ struct LoadArgs {
     /// the one or two nodes that split the graph. The first node, which writes, is never killed
     #[arg(long, value_name = "P%|N|cut")]
     kill: Option<Kill>,
-    /// Virtual time only: from the first measured message on, this share of the nodes dies per minute, one
-    /// after another, and each restarts after 5 s without its state
+    /// Virtual time only: this share of the nodes dies per minute, one after another, and each restarts after
+    /// 5 s without its state. The churn begins 5 s before the first measured message
     #[arg(long, value_name = "P%/min")]
     churn: Option<Churn>,
 }
@@ -312,6 +310,7 @@ impl ExperimentArgs {
         if options.out.join(crate::compare::FILE_NAME).exists() {
             return Err(ExperimentArgsError::Occupied(options.out).into());
         }
+        self.overridden_flags(&options).for_each(tell);
         let results = experiment::run_all_with(&program, &options, &self.extra_options(&options)?)?;
         let page = Page { file: options.out.join(PAGE_NAME), then: self.open.into() };
         finish(&results, self.format, &options.out, &page)
@@ -338,7 +337,6 @@ impl ExperimentArgs {
         let (mut overrides, modes) = (self.overrides, self.modes()?);
         // If ticks counted from each node's start, the order of the starts would decide the ranking on a bus.
         overrides.phase = overrides.phase.or(is_suite.then_some(Phase::Random));
-        let is_known = is_suite && place.runtime() == Runtime::Sim;
         let limited = overrides.limited().chain((warm > 0).then_some(settings::WARM));
         settings::check(limited, settings::Source::Flags, &modes, overrides)?;
         let graphs = self.graphs()?;
@@ -362,11 +360,14 @@ impl ExperimentArgs {
             override_words: overrides.words(),
             conditions: self.load.conditions(),
             window_ms: self.window.map(u64::from),
-            horizon_ms: self.horizon.unwrap_or(HORIZON_MS).into(),
-            start: self.start.unwrap_or(if is_known { Start::Known } else { Start::Join }),
-            spacing_ms: self.spacing.into(),
+            horizon_ms: self
+                .horizon
+                .unwrap_or(if is_suite { SuitePlan::HORIZON_MS } else { 20_000 })
+                .into(),
+            start: self.start(place),
+            spacing_ms: self.spacing.unwrap_or(20).into(),
             warm_up_ms: self.warm_up.into(),
-            calibrate_rounds: self.calibrate_rounds,
+            calibrate_rounds: self.calibrate_rounds.unwrap_or(20),
             trace_format: self.trace_format,
             place,
             keep: self.keep.unwrap_or(keep),
@@ -376,14 +377,46 @@ impl ExperimentArgs {
         })
     }
 
+    /// Describes the flags that other flags override. The runs do not record such flags, so the checks of the report
+    /// cannot see them. They are not refused, because earlier releases accepted them.
+    fn overridden_flags(&self, options: &Options) -> impl Iterator<Item = &'static str> {
+        let has_size = !self.dim.is_empty() || !self.nodes.is_empty();
+        let graphs = || options.graphs.iter();
+        let has_only_files = graphs().all(|graph| matches!(graph.topology(), Topology::File(_)));
+        let measures_flood = options.place == Place::Processes
+            && self.round_trips.is_none()
+            && graphs().any(|graph| graph.topology().has_links());
+        let notes = [
+            (
+                has_size && has_only_files,
+                "--dim and --nodes have no effect, because a network in a file has its own size",
+            ),
+            (
+                self.spacing.is_some() && self.overrides.phase == Some(kv_config::Phase::Aligned),
+                "--spacing has no effect, because --phase aligned starts all nodes together",
+            ),
+            (
+                self.spacing.is_some() && options.start == Start::Known,
+                "--spacing is only an upper limit, because --start known starts all nodes within one interval",
+            ),
+            (
+                self.calibrate_rounds.is_some_and(|rounds| rounds > 0) && !measures_flood,
+                "--calibrate-rounds has no effect, because only processes with links and without delays measure a flood",
+            ),
+            (
+                self.trace_format == TraceFormat::Thesis && options.keep == Keep::Figures,
+                "the logs of --trace-format thesis are deleted after each run: add --keep traces",
+            ),
+        ];
+        notes.into_iter().filter_map(|(applies, note)| applies.then_some(note))
+    }
+
     /// Builds the further options, and checks that an experiment with `options` can honour them.
     fn extra_options(&self, options: &Options) -> Result<ExtraOptions, ExperimentArgsError> {
         let mut extra = ExtraOptions::default();
         (extra.payload, extra.bandwidth) = (self.payload, self.bandwidth);
-        extra.suite = self.suite.map(|Suite::Thesis| SuitePlan {
-            limits_repeats: self.repeat.is_none(),
-            extends_horizon: self.horizon.is_none(),
-        });
+        extra.suite =
+            self.suite.map(|Suite::Thesis| SuitePlan { limits_repeats: self.repeat.is_none() });
         extra.check(options)?;
         let matrix = self.round_trips.as_deref().map(RoundTrips::read).transpose()?;
         extra.round_trips = matrix.map(Arc::new);
@@ -410,7 +443,10 @@ impl ExperimentArgs {
     /// Builds the graphs, sorted by topology.
     fn graphs(&self) -> Result<Vec<Arc<Graph>>, SourceError> {
         let (topologies, dims) = match (self.suite, self.quick) {
-            (Some(Suite::Thesis), _) => (Topology::ORIGINAL.to_vec(), SuitePlan::DIMS.collect()),
+            (Some(Suite::Thesis), true) => (Topology::ORIGINAL.to_vec(), vec![2, 3, 4]),
+            (Some(Suite::Thesis), false) => {
+                (Topology::ORIGINAL.to_vec(), SuitePlan::DIMS.collect())
+            }
             (None, true) => (vec![Topology::Hypercube], vec![3]),
             (None, false) => (vec![Topology::Hypercube], vec![4]),
         };
@@ -432,6 +468,12 @@ impl ExperimentArgs {
 
     fn delay(&self) -> Delay {
         self.delay.unwrap_or(if self.suite.is_some() { Delay::Thesis } else { Delay::None })
+    }
+
+    fn start(&self, place: Place) -> Start {
+        // Joining would take most of the suite's time, and is not measured.
+        let is_known = self.suite.is_some() && place.runtime() == Runtime::Sim;
+        self.start.unwrap_or(if is_known { Start::Known } else { Start::Join })
     }
 
     fn seed(&self) -> u64 {
@@ -523,6 +565,22 @@ pub(super) mod tests {
         assert_eq!(flags.map(repeats), [5, 30, 5, 1]);
         let loads = ["--dim 2", "--dim 5", "--warm 1 --messages 2", "--messages 20"];
         assert_eq!(loads.map(|load| repeats(&format!("--runtime sim {load}"))), [30, 15, 10, 5]);
+    }
+
+    #[test]
+    fn a_flag_that_another_flag_overrides_gets_a_note() {
+        let notes = |flags: &str| {
+            let args = parse(&format!("kv-demo experiment {flags}")).unwrap();
+            args.overridden_flags(&args.options().unwrap()).count()
+        };
+        for (flag, other) in [
+            ("--spacing 5ms", "--phase aligned"),
+            ("--spacing 1s", "--runtime sim --start known"),
+            ("--calibrate-rounds 3", "--delay thesis"),
+            ("--trace-format thesis", "--keep figures"),
+        ] {
+            assert_eq!([flag, other, &format!("{flag} {other}")].map(notes), [0, 0, 1], "{flag}");
+        }
     }
 
     #[test]

@@ -12,21 +12,20 @@ use crate::conditions::ORIGIN;
 use crate::topology::{Graph, Topology};
 use crate::world::{Delay, flood_time};
 
-/// Maximum default window. The mode `thesis-classic` sends until the window ends, so a longer window is expensive.
-const WINDOW_MAX: Duration = Duration::from_secs(40);
-
-/// The settings that the user has left to the suite, which chooses them for each network.
+/// The defaults of the suite.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SuitePlan {
     /// Whether large networks get fewer runs than [`Options::repeats`].
     pub(crate) limits_repeats: bool,
-    /// Whether the horizon grows to the length of the window.
-    pub(crate) extends_horizon: bool,
 }
 
 impl SuitePlan {
     /// Number of runs on a small network, as in the thesis.
     pub(crate) const REPEATS: u32 = 20;
+
+    /// Default horizon, and maximum default window, in milliseconds. The mode `thesis-classic` sends until the window
+    /// ends, so a longer window is expensive.
+    pub(crate) const HORIZON_MS: u32 = 40_000;
 
     /// Default dimensions.
     pub(crate) const DIMS: RangeInclusive<u32> = 2..=10;
@@ -45,9 +44,6 @@ impl SuitePlan {
         for plan in plans {
             let run = &mut plan.file.run;
             run.window_ms = options.window_ms.unwrap_or_else(|| window_ms(options, &plan.graph));
-            if self.extends_horizon {
-                run.horizon_ms = run.horizon_ms.max(run.window_ms);
-            }
         }
     }
 }
@@ -80,5 +76,5 @@ fn window_ms(options: &Options, graph: &Graph) -> u64 {
     let ticks = waits + copies / copies_per_tick as f64;
     let window = config.gossip_interval.unwrap_or_default().mul_f64(ticks)
         + flood_time(graph, delay.unwrap_or(Delay::None));
-    1_000 * (window.as_secs() + 1).min(WINDOW_MAX.as_secs())
+    (window.as_secs() + 1).saturating_mul(1_000).min(SuitePlan::HORIZON_MS.into())
 }

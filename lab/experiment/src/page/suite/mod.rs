@@ -15,7 +15,7 @@ pub(crate) fn render(results: &Results, extra: &ExtraResults) -> String {
     for warning in suite::warnings(results, extra) {
         body += &format!("<p class=\"warning\">{}</p>\n", escaped(&warning));
     }
-    let contests: String = suite::contests(&all, &results.header).iter().map(contest).collect();
+    let contests: String = suite::contests(&all, results, extra).iter().map(contest).collect();
     body += &format!("<div id=\"verdicts\">\n{contests}</div>\n");
     body += "<h2>Convergence time against size</h2>\n";
     body += &plots(results, &all, Figure::Time);

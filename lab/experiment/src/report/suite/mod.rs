@@ -12,10 +12,12 @@ use kv_config::Mode;
 use kv_config::table::{Column, NONE, Sheet};
 use kv_config::terminal::escape;
 
+use super::checks::{FindingKind, findings};
 use super::sentences::{recipients, timing};
 use super::short::range;
 use super::{ExtraResults, Header, Results};
 use crate::prose;
+use crate::summary::GroupSummary;
 use crate::world::Delay;
 use series::ModeRuns;
 
@@ -31,7 +33,16 @@ pub(crate) struct Contest {
 }
 
 /// Compares each pair of modes that ran. The pair of the thesis comes first.
-pub(crate) fn contests(all: &[Series<'_>], header: &Header) -> Vec<Contest> {
+pub(crate) fn contests(
+    all: &[Series<'_>],
+    results: &Results,
+    extra: &ExtraResults,
+) -> Vec<Contest> {
+    // Runs with different flags allow no verdict.
+    if findings(results, extra).iter().any(|finding| finding.kind == FindingKind::MixedRuns) {
+        return Vec::new();
+    }
+    let header = &results.header;
     let pairs = [
         ("The thesis", [Mode::ThesisMatching, Mode::ThesisClassic]),
         ("Like for like", [Mode::ThesisMatching, Mode::Classic]),
@@ -54,19 +65,13 @@ pub(crate) fn contests(all: &[Series<'_>], header: &Header) -> Vec<Contest> {
 
 /// Says what a mode does with a duplicate, which determines most of its load.
 fn duplicates(mode: Mode, header: &Header) -> &'static str {
-    let has = |value| header.overrides.windows(2).any(|words| words == ["--dedup", value]);
-    let forwards = match mode {
-        Mode::Matching => false,
-        Mode::ThesisClassic => !has("on"),
-        Mode::ThesisMatching | Mode::Classic => has("off"),
-    };
-    if forwards { "forwards duplicates without end" } else { "drops duplicates" }
+    let dedup = header.parse_overrides().dedup.unwrap_or(mode != Mode::ThesisClassic);
+    if dedup || mode == Mode::Matching { "drops duplicates" } else { "forwards duplicates" }
 }
 
 /// Returns the warnings that a reader must see before any verdict.
 pub(crate) fn warnings(results: &Results, extra: &ExtraResults) -> Vec<String> {
-    let _ = extra;
-    super::caveats::unsettled(results).into_iter().chain(super::clocks::warning(results)).collect()
+    findings(results, extra).into_iter().map(|finding| finding.text).collect()
 }
 
 /// Describes the conditions of the runs, and the meaning of the figures.
@@ -82,6 +87,13 @@ pub(crate) fn method(results: &Results, extra: &ExtraResults) -> String {
     if header.world.map(|world| world.delay).or(header.delay) == Some(Delay::Thesis) {
         let text =
             "A datagram takes 25 ms within each quarter of the nodes, and 250 ms between quarters.";
+        sentences.push(text.to_owned());
+    }
+    let has_shortcuts = |group: &GroupSummary| {
+        group.mode == Mode::ThesisMatching && group.piggybacked_copies > Some(0.0)
+    };
+    if results.summary.iter().any(has_shortcuts) {
+        let text = "Probes also carry copies of thesis-matching to random members, unless you pass --piggyback off.";
         sentences.push(text.to_owned());
     }
     sentences.extend(header.world.map(|world| format!("Virtual time: {world}.")));
@@ -134,7 +146,7 @@ pub(super) fn to_text(results: &Results, extra: &ExtraResults, width: usize) -> 
     };
     let all = Series::all(results);
     let mut blocks: Vec<String> = warnings(results, extra).iter().map(|it| paragraph(it)).collect();
-    for Contest { heading, topologies, .. } in contests(&all, &results.header) {
+    for Contest { heading, topologies, .. } in contests(&all, results, extra) {
         let item = |TopologyVerdicts { title, statements: [time, load] }| {
             let (on_time, on_load) = (time.claim, load.opening());
             format!("On the {title}, {on_time}: {} {on_load}: {}", time.evidence, load.evidence)
