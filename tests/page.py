@@ -413,11 +413,32 @@ def drive_comparison(path):
         browser.quit()
 
 
+def drive_suite(path):
+    """The first screen of the suite's page has both verdicts for each topology, on a desktop and on a phone."""
+    browser = start_browser()
+    try:
+        for width in (1200, 390):
+            metrics = {"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": width == 390}
+            browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", metrics)
+            browser.get(path.resolve().as_uri())
+            cards = browser.find_elements(By.CSS_SELECTOR, "#verdicts .panel")[:3]
+            for topology, card in zip(("hypercube", "bus", "ring"), cards, strict=True):
+                assert all(word in card.text for word in (topology, "faster", "cheaper")), card.text
+                assert card.rect["y"] + card.rect["height"] <= metrics["height"], card.rect
+            assert len(browser.find_elements(By.CSS_SELECTOR, "figure svg")) == 2 * 3
+            assert browser.execute_script("return document.documentElement.scrollWidth") <= width
+        print(f"{path}: {path.stat().st_size} bytes, ok", flush=True)
+    finally:
+        browser.quit()
+
+
 if __name__ == "__main__":
     play, *reports = map(pathlib.Path, sys.argv[1:])
     drive(play, PLAY)
     for report in reports:
         if 'id="answers"' in report.read_text():
             drive_comparison(report)
+        elif 'id="verdicts"' in report.read_text():
+            drive_suite(report)
         else:
             drive(report, [check_recorded, check_loads_nothing])

@@ -46,6 +46,7 @@ if [ "${#pages[@]}" = 0 ]; then
     printf 'Graz Wien\nWien Linz\nLinz Graz\nWien Győr\n' >"$work/cities"
     experiment "$work/death" "${simulated[@]}" --modes thesis-matching,matching --topology "file:$work/cities" \
         --kill 1 --loss 10% --warm 3 --messages 2 --repeat 1
+    experiment "$work/suite" --suite thesis --dim 2,3 --repeat 3
     compare "$work/compared"
     printf 'Graz <b>Wien\n<b>Wien Linz\nLinz Graz\nLinz %s\n' "$(printf 'W%.0s' {1..60})" >"$work/names"
     compare "$work/named" --topology "file:$work/names" --fail-link Graz,Linz

@@ -122,3 +122,24 @@ fn people_find_the_names_and_delays_of_their_file() {
     );
     assert!(page.contains(unreached));
 }
+
+#[test]
+fn the_suite_is_misled_neither_by_the_order_of_the_starts_nor_by_its_window() {
+    let dir = Dir::new("suite-page");
+    let run = |words: &str| {
+        let output = binary().args(words.split(' ')).arg(dir.path()).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let text = String::from_utf8(output.stdout).unwrap();
+        let page = std::fs::read_to_string(dir.path().join("report.html")).unwrap();
+        (text.split_whitespace().collect::<Vec<_>>().join(" "), page)
+    };
+    let (text, page) = run(
+        "experiment --suite thesis --topology bus --dim 4 --modes classic,thesis-matching --out",
+    );
+    // In both modes, each of the 16 nodes sends 20 copies in the end.
+    for words in ["classic is faster:", "The load is equal:", " 320 copies in "] {
+        assert!(text.contains(words) && page.contains(words), "{words}: {text}");
+    }
+    assert!(!text.contains("order of the starts"), "{text}");
+    assert_eq!(run("report"), (text, page));
+}

@@ -17,7 +17,7 @@ use super::values::{OutputFormat, RunBudget, SMALL_NETWORK_MAX};
 use crate::compare::{
     Comparison, FILE_NAME, Failure, Plan, PlanError, Row, Setup, Testbed, copies_per_broadcast,
 };
-use crate::experiment::{self, Bandwidth, Payload};
+use crate::experiment::{self, Bandwidth, Delay, Payload};
 use crate::metrics::Runtime;
 use crate::report::write_file;
 use crate::topology::{Graph, Source, SourceError};
@@ -147,7 +147,11 @@ impl CompareArgs {
             return Err(CompareArgsError::SizeOfFile);
         }
         let nodes = self.nodes.unwrap_or(NODES_DEFAULT);
-        let graph = self.files.graph(&self.topology, None, Some(nodes), self.seed)?;
+        let graph = match (&self.topology, self.link_delay) {
+            // The file's delays are used, so the user must learn how they were read.
+            (Source::File(path), None) => self.files.read(path, Delay::File)?,
+            (source, _) => self.files.graph(source, None, Some(nodes), self.seed)?,
+        };
         let failure = match (&self.fail_node, &self.fail_link) {
             (Some(node), _) => Some(Failure::Node(find_node(&graph, node)?)),
             (_, Some((a, b))) => Some(Failure::Link(find_node(&graph, a)?, find_node(&graph, b)?)),

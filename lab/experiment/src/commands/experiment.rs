@@ -392,7 +392,7 @@ impl ExperimentArgs {
                 "--dim and --nodes have no effect, because a network in a file has its own size",
             ),
             (
-                self.spacing.is_some() && self.overrides.phase == Some(kv_config::Phase::Aligned),
+                self.spacing.is_some() && self.overrides.phase == Some(Phase::Aligned),
                 "--spacing has no effect, because --phase aligned starts all nodes together",
             ),
             (

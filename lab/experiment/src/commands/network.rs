@@ -59,7 +59,7 @@ impl FileArgs {
     }
 
     /// Reads a network and prints a summary, since many published files can be read in two ways.
-    fn read(self, path: &std::path::Path, delay: Delay) -> Result<Graph, SourceError> {
+    pub(super) fn read(self, path: &std::path::Path, delay: Delay) -> Result<Graph, SourceError> {
         let reading = Reading::from_file(path, self.fit())?;
         eprintln!("{reading}");
         if delay == Delay::File

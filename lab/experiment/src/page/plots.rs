@@ -8,6 +8,7 @@ const PLOTS_LEN_MAX: usize = 300_000;
 
 /// Puts the two plots of a network side by side. On a phone a plot scrolls, because its text would be too small.
 const STYLE: &str = "\
+#plots { margin-top: 20px; }
 #plots > div { display: grid; grid-template-columns: repeat(auto-fit, minmax(min(100%, 560px), 1fr)); gap: 12px; margin: 8px 0 20px; }
 #plots svg { display: block; width: 100%; min-width: 560px; height: auto; border-radius: 10px; }";
 

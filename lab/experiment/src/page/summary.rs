@@ -7,7 +7,7 @@ use crate::report::{Answer, ExtraResults, Results};
 /// Lays the answers out as cards, which stand below each other on a phone.
 const STYLE: &str = "\
 #summary { margin-bottom: 26px; overflow-wrap: anywhere; }
-#summary > div { display: grid; grid-template-columns: repeat(auto-fit, minmax(min(100%, 420px), 1fr)); gap: 12px; margin: 8px 0; }
+#summary > div { display: grid; grid-template-columns: repeat(auto-fit, minmax(min(100%, 340px), 1fr)); gap: 12px; margin: 8px 0; }
 #summary section { background: var(--panel); border: 1px solid var(--line); border-radius: 10px; padding: 8px 10px; }
 #summary ul { margin: 0; padding-left: 1.1em; }
 #summary li { margin: 6px 0; }
@@ -19,7 +19,7 @@ pub(super) fn render(results: &Results, extra: &ExtraResults) -> String {
     let remarks: String = remarks(results, extra).iter().map(paragraph).collect();
     format!(
         "\n<style>\n{STYLE}\n</style>\n<section id=\"summary\">\n<h1>Results of the experiment</h1>\n\
-         <div>\n{cards}</div>\n{remarks}<p class=\"notes\">A replay of the runs and all figures follow.</p>\n</section>"
+         <div>\n{cards}</div>\n{remarks}<p class=\"notes\">A replay of the runs, the plots and all figures follow.</p>\n</section>"
     )
 }
 

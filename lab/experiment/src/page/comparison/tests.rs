@@ -1,4 +1,4 @@
-use super::render;
+use super::{picture, render};
 use crate::compare::{
     Comparison, Difference, Effect, Estimate, FORMAT_VERSION, Failure, Gain, Link, NetworkMap, Row,
     RowFigures, Setup, Verdict,
@@ -58,6 +58,17 @@ fn paths(figure: &str) -> Vec<&str> {
     let mut paths: Vec<&str> = rests.map(|rest| rest.split_once('"').unwrap().0).collect();
     paths.sort_unstable();
     paths
+}
+
+#[test]
+fn the_picture_has_the_links_of_the_page_and_its_own_colours() {
+    let comparison = comparison(Topology::Hypercube, 16);
+    let svg = picture(&comparison);
+    assert_eq!(paths(&svg), paths(&figures(&render(&comparison)).concat()));
+    assert!(!svg.contains("&nbsp;"), "XML lacks this entity");
+    for colour in ["--ink:", "--panel:", "--alarm:"] {
+        assert_eq!(svg.matches(colour).count(), 2, "one for each theme: {colour}");
+    }
 }
 
 #[test]
