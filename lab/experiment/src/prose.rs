@@ -8,7 +8,7 @@ pub(crate) fn wrap(paragraph: &str, width: usize) -> String {
     // Stands for a blank at which no line may end.
     const TIE: &str = "\u{1}";
     let tie = |text: String, gap: &str| text.replace(gap, &gap.replace(' ', TIE));
-    let tied = [" ± ", " %", " ms", " kB"].into_iter().fold(paragraph.to_owned(), tie);
+    let tied = [" ± ", " %", " ms", " s.", " kB"].into_iter().fold(paragraph.to_owned(), tie);
     wrapped(&tied, width).replace(TIE, " ")
 }
 

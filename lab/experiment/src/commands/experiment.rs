@@ -23,7 +23,7 @@ use super::report::{PAGE_NAME, Page, finish};
 use super::values::{OutputFormat, RunBudget, dimension, given_or};
 use crate::experiment::{
     self, Bandwidth, Churn, Conditions, Continue, Delay, ExtraOptionError, ExtraOptions, Keep,
-    Kill, MESSAGES_MAX, Options, Payload, Place, RATE_MAX, Start, SuitePlan, WorldPlan,
+    Kill, MESSAGES_MAX, Options, Payload, Place, RATE_MAX, Start, WorldPlan, suite,
 };
 use crate::metrics::Runtime;
 use crate::topology::{
@@ -49,7 +49,7 @@ pub struct ExperimentArgs {
     #[command(flatten)]
     files: FileArgs,
     /// Dimension: 2^D nodes; several are separated by commas [default: 4, with --quick 3, with --suite 2 to
-    /// 10, but to 6 for a bus or ring]
+    /// 9, but to 6 for a bus or ring]
     #[arg(long, value_name = "D", value_delimiter = ',', value_parser = dimension())]
     dim: Vec<u32>,
     /// Number of nodes, instead of a dimension; several are separated by commas
@@ -60,7 +60,7 @@ pub struct ExperimentArgs {
     #[arg(long, value_name = "LIST", value_parser = flag_values::modes)]
     modes: Vec<Listed<Mode>>,
     /// Number of runs for each mode and network [default: 5, in virtual time up to 30, depending on the
-    /// nodes and messages, with --quick 1, with --suite 20, but fewer on large networks]
+    /// nodes and messages, with --quick 1, with --suite 20]
     #[arg(long, value_name = "R", value_parser = clap::value_parser!(u32).range(1..))]
     repeat: Option<u32>,
     /// Defaults for intervals, fan-out and limits
@@ -346,7 +346,7 @@ impl ExperimentArgs {
         let nodes = graphs.iter().map(|graph| graph.nodes()).max().unwrap_or_default();
         let work = nodes as u64 * u64::from(warm + messages);
         let repeats = match (self.suite, self.quick) {
-            (Some(Suite::Thesis), _) => SuitePlan::REPEATS,
+            (Some(Suite::Thesis), _) => suite::REPEATS,
             (None, true) => 1,
             (None, false) => RUN_BUDGET.repeats(place.runtime(), nodes, work),
         };
@@ -362,7 +362,7 @@ impl ExperimentArgs {
             window_ms: self.window.map(u64::from),
             horizon_ms: self
                 .horizon
-                .unwrap_or(if is_suite { SuitePlan::HORIZON_MS } else { 20_000 })
+                .unwrap_or(if is_suite { suite::HORIZON_MS } else { 20_000 })
                 .into(),
             start: self.start(place),
             spacing_ms: self.spacing.unwrap_or(20).into(),
@@ -415,8 +415,7 @@ impl ExperimentArgs {
     fn extra_options(&self, options: &Options) -> Result<ExtraOptions, ExperimentArgsError> {
         let mut extra = ExtraOptions::default();
         (extra.payload, extra.bandwidth) = (self.payload, self.bandwidth);
-        extra.suite =
-            self.suite.map(|Suite::Thesis| SuitePlan { limits_repeats: self.repeat.is_none() });
+        extra.is_suite = self.suite.is_some();
         extra.check(options)?;
         let matrix = self.round_trips.as_deref().map(RoundTrips::read).transpose()?;
         extra.round_trips = matrix.map(Arc::new);
@@ -444,9 +443,7 @@ impl ExperimentArgs {
     fn graphs(&self) -> Result<Vec<Arc<Graph>>, SourceError> {
         let (topologies, dims) = match (self.suite, self.quick) {
             (Some(Suite::Thesis), true) => (Topology::ORIGINAL.to_vec(), vec![2, 3, 4]),
-            (Some(Suite::Thesis), false) => {
-                (Topology::ORIGINAL.to_vec(), SuitePlan::DIMS.collect())
-            }
+            (Some(Suite::Thesis), false) => (Topology::ORIGINAL.to_vec(), suite::DIMS.collect()),
             (None, true) => (vec![Topology::Hypercube], vec![3]),
             (None, false) => (vec![Topology::Hypercube], vec![4]),
         };
@@ -456,7 +453,7 @@ impl ExperimentArgs {
         let topologies = given_or(&self.topology, &rules);
         let mut graphs = self.files.graphs(&topologies, &sizes, self.seed(), self.delay())?;
         if self.suite.is_some() && self.dim.is_empty() && self.nodes.is_empty() {
-            graphs.retain(SuitePlan::includes);
+            graphs.retain(suite::includes);
         }
         Ok(graphs.into_iter().map(Arc::new).collect())
     }

@@ -132,7 +132,9 @@ fn print_results(results: &Results, format: OutputFormat, dir: &Path) -> Outcome
         OutputFormat::Json => writeln!(out, "{}", results.to_json_with(&extra).trim_end())?,
         OutputFormat::Table => {
             writeln!(out, "{}", results.to_table_with(&extra, table::width()).trim_end())?;
-            writeln!(out, "\nresults, plots and traces are in {}", dir.display())?;
+            let files =
+                if extra.setup.is_suite { "all figures" } else { "results, plots and traces" };
+            writeln!(out, "\n{files} are in {}", dir.display())?;
         }
     }
     Ok(())

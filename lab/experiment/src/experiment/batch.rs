@@ -132,7 +132,7 @@ impl Batch<'_> {
             match self.run_one(plan, &label, execute) {
                 Ok(figures) => {
                     let finished = progress.finished.fetch_add(1, Ordering::SeqCst) + 1;
-                    if self.extra.suite.is_none() {
+                    if !self.extra.is_suite {
                         say(self.bar, &line(&label, &figures, self.floods));
                     } else if let Some(line) = milestone(plans, finished) {
                         say(self.bar, &line);

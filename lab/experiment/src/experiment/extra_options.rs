@@ -6,7 +6,6 @@ use std::sync::Arc;
 use kv_config::settings::Settings;
 
 use super::options::{Options, Place};
-use super::suite::SuitePlan;
 use crate::quantities::{Bandwidth, ExtraOptionError, Payload};
 use crate::topology::RoundTrips;
 
@@ -27,8 +26,8 @@ pub struct ExtraOptions {
     pub bandwidth: Option<Bandwidth>,
     /// Round trips between the nodes. They replace the delay of [`Options::place`].
     pub round_trips: Option<Arc<RoundTrips>>,
-    /// Plan of the thesis' suite. `None` for any other experiment.
-    pub(crate) suite: Option<SuitePlan>,
+    /// Whether the experiment is the thesis' suite.
+    pub(crate) is_suite: bool,
 }
 
 impl ExtraOptions {

@@ -21,7 +21,7 @@ mod processes;
 pub mod run;
 mod run_driver;
 mod simulated_nodes;
-mod suite;
+pub(crate) mod suite;
 mod udp_check;
 
 use std::path::Path;
@@ -46,7 +46,6 @@ pub use interrupt::{EXIT_INTERRUPTED, catch_interrupts, is_interrupted};
 pub use options::{Continue, Options, Place};
 pub use page::write_page;
 pub use run::{Keep, Start};
-pub(crate) use suite::SuitePlan;
 
 // Names of earlier versions.
 pub use agent_pool::AgentPool as Crew;
@@ -86,8 +85,8 @@ pub fn run_all_with(
         None => options.clone(),
     };
     let mut plans = plans::of(options)?;
-    if let Some(suite) = extra.suite {
-        suite.apply(options, &mut plans);
+    if extra.is_suite {
+        suite::fit_windows(options, &mut plans);
     }
     if options.go_on == Continue::Never && folder::run_dirs(&options.out).is_ok() {
         return Err(ExperimentError::Occupied { out: options.out.clone() });
@@ -120,7 +119,7 @@ fn run_plans(
     plans: &[RunPlan],
 ) -> Result<Results, ExperimentError> {
     let mut setup = Setup::new(extra.payload, extra.bandwidth, extra.round_trips.as_deref());
-    setup.is_suite = extra.suite.is_some();
+    setup.is_suite = extra.is_suite;
     folder::write_setup(&options.out, &setup)?;
     folder::write_graphs(&options.out, &options.graphs)?;
     let bar = progress_bar(plans.len());

@@ -1,4 +1,4 @@
-//! The plan of the thesis' suite: its sizes, its numbers of runs, and a window that fits each network.
+//! The plan of the thesis' suite: its sizes, its number of runs, and a window that fits each network.
 
 use core::ops::RangeInclusive;
 use core::time::Duration;
@@ -12,47 +12,26 @@ use crate::conditions::ORIGIN;
 use crate::topology::{Graph, Topology};
 use crate::world::{Delay, flood_time};
 
-/// The defaults of the suite.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct SuitePlan {
-    /// Whether large networks get fewer runs than [`Options::repeats`].
-    pub(crate) limits_repeats: bool,
+/// Default number of runs, as in the thesis. Five runs are too few to rank the thesis' modes on a hypercube.
+pub(crate) const REPEATS: u32 = 20;
+
+/// Default horizon, and maximum default window, in milliseconds. The mode `thesis-classic` sends until the window ends,
+/// so a longer window is expensive.
+pub(crate) const HORIZON_MS: u32 = 40_000;
+
+/// Default dimensions. One more would nearly double the duration of the suite.
+pub(crate) const DIMS: RangeInclusive<u32> = 2..=9;
+
+/// Returns whether a network of a default dimension is measured. A bus or ring stays small, because its window grows
+/// with the number of nodes.
+pub(crate) const fn includes(graph: &Graph) -> bool {
+    !matches!(graph.topology(), Topology::Bus | Topology::Ring) || graph.nodes() <= 64
 }
 
-impl SuitePlan {
-    /// Number of runs on a small network, as in the thesis.
-    pub(crate) const REPEATS: u32 = 20;
-
-    /// Default horizon, and maximum default window, in milliseconds. The mode `thesis-classic` sends until the window
-    /// ends, so a longer window is expensive.
-    pub(crate) const HORIZON_MS: u32 = 40_000;
-
-    /// Default dimensions.
-    pub(crate) const DIMS: RangeInclusive<u32> = 2..=10;
-
-    /// Returns whether a network of a default dimension is measured. A bus or ring stays small, because its window
-    /// grows with the number of nodes.
-    pub(crate) const fn includes(graph: &Graph) -> bool {
-        !matches!(graph.topology(), Topology::Bus | Topology::Ring) || graph.nodes() <= 64
-    }
-
-    /// Adapts the runs of an experiment to their networks.
-    pub(super) fn apply(self, options: &Options, plans: &mut Vec<RunPlan>) {
-        if self.limits_repeats {
-            plans.retain(|plan| plan.file.run.repeat < repeats(plan.file.run.nodes));
-        }
-        for plan in plans {
-            let run = &mut plan.file.run;
-            run.window_ms = options.window_ms.unwrap_or_else(|| window_ms(options, &plan.graph));
-        }
-    }
-}
-
-/// Returns the default number of runs for a network. The largest networks would otherwise take most of the time.
-const fn repeats(nodes: u32) -> u32 {
-    match nodes {
-        ..=128 => SuitePlan::REPEATS,
-        _ => 5,
+/// Gives each run the window that fits its network, unless the user has chosen a window.
+pub(super) fn fit_windows(options: &Options, plans: &mut [RunPlan]) {
+    for RunPlan { file, graph, .. } in plans {
+        file.run.window_ms = options.window_ms.unwrap_or_else(|| window_ms(options, graph));
     }
 }
 
@@ -76,5 +55,5 @@ fn window_ms(options: &Options, graph: &Graph) -> u64 {
     let ticks = waits + copies / copies_per_tick as f64;
     let window = config.gossip_interval.unwrap_or_default().mul_f64(ticks)
         + flood_time(graph, delay.unwrap_or(Delay::None));
-    (window.as_secs() + 1).saturating_mul(1_000).min(SuitePlan::HORIZON_MS.into())
+    (window.as_secs() + 1).saturating_mul(1_000).min(HORIZON_MS.into())
 }

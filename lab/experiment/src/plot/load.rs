@@ -95,7 +95,7 @@ fn draw_axis(canvas: &mut Canvas, counts: &Axis) {
 }
 
 /// Formats 10^`exponent` in few characters: 1, 10, 100, 1k, …
-pub(super) fn decade_label(exponent: i32) -> String {
+fn decade_label(exponent: i32) -> String {
     const UNITS: [&str; 7] = ["", "k", "M", "G", "T", "P", "E"];
     let (thousands, zeros) = (exponent.unsigned_abs() / 3, exponent.unsigned_abs() % 3);
     format!("{}{}", 10_u32.pow(zeros), UNITS[thousands as usize])

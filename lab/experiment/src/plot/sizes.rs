@@ -5,7 +5,6 @@
 use kv_config::Mode;
 
 use super::canvas::{Axis, Frame, Scale};
-use super::load::decade_label;
 use crate::markup::escaped;
 use crate::report::suite::{Figure, Series};
 use crate::summary::estimate::Estimate;
@@ -20,8 +19,8 @@ pub(crate) fn size_curves(all: &[Series<'_>], figure: Figure) -> Vec<String> {
     let estimates: Vec<Estimate> = runs.filter_map(|runs| runs.estimate(figure)).collect();
     // A logarithmic axis has no zero, so values below 1 lie on its lower end.
     let low = estimates.iter().map(|it| it.mean).reduce(f64::min).unwrap_or(1.0).max(1.0);
-    let low = 10_f64.powf(low.log10().floor());
-    let high = estimates.iter().map(|it| it.mean + it.ci95).fold(10.0 * low, f64::max);
+    let low = low / 1.4;
+    let high = estimates.iter().map(|it| it.mean + it.ci95).fold(3.0 * low, f64::max);
     let y =
         Axis { scale: Scale::Log, values: (low, 1.3 * high), places: (FRAME.bottom, FRAME.top) };
     all.iter().map(|series| plot(series, figure, &y)).collect()
@@ -36,12 +35,14 @@ fn plot(series: &Series<'_>, figure: Figure, y: &Axis) -> String {
         "<svg class=\"sizes\" viewBox=\"0 0 370 280\" role=\"img\" aria-label=\"{figure:?} against size: {}\">\n",
         escaped(&series.topology.to_string())
     );
-    for exponent in 0..=18 {
-        let mean = 10_f64.powi(exponent);
+    // An axis of few decades needs lines between the powers of ten.
+    let steps: &[f64] = if y.values.1 < 1_000.0 * y.values.0 { &[1.0, 2.0, 5.0] } else { &[1.0] };
+    for mean in (0..=15).flat_map(|power| steps.iter().map(move |step| step * 10_f64.powi(power))) {
         if (y.values.0..=y.values.1).contains(&mean) {
             let label = match figure {
-                Figure::Time => figure.format(Estimate { mean, ci95: 0.0 }),
-                Figure::Load => decade_label(exponent),
+                Figure::Load if mean >= 1e6 => format!("{}M", mean / 1e6),
+                Figure::Load if mean >= 1e3 => format!("{}k", mean / 1e3),
+                _ => figure.format(Estimate { mean, ci95: 0.0 }),
             };
             let (start, at) = (left - 5.0, y.place(mean));
             svg += &format!(

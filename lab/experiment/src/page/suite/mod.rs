@@ -43,14 +43,15 @@ pub(crate) fn render(results: &Results, extra: &ExtraResults) -> String {
     )
 }
 
-fn contest(Contest { heading, explanation, topologies }: &Contest) -> String {
+fn contest(Contest { heading, explanation, topologies, cause }: &Contest) -> String {
+    let cause = cause.map(|text| format!("<p>{text}</p>\n")).unwrap_or_default();
     let card = |TopologyVerdicts { title, statements }: &TopologyVerdicts| {
         let paragraphs: String = statements.iter().map(paragraph).collect();
         format!("<section class=\"panel\">\n<h3>{}</h3>\n{paragraphs}</section>\n", escaped(title))
     };
     let cards: String = topologies.iter().map(card).collect();
     format!(
-        "<h2>{heading}</h2>\n<p class=\"notes\">{explanation}</p>\n<div class=\"cards\">\n{cards}</div>\n"
+        "<h2>{heading}</h2>\n<p class=\"notes\">{explanation}</p>\n<div class=\"cards\">\n{cards}</div>\n{cause}"
     )
 }
 

@@ -18,6 +18,7 @@ use super::short::range;
 use super::{ExtraResults, Header, Results};
 use crate::prose;
 use crate::summary::GroupSummary;
+use crate::summary::estimate::ROUNDING;
 use crate::world::Delay;
 use series::ModeRuns;
 
@@ -30,6 +31,8 @@ pub(crate) struct Contest {
     /// What distinguishes the two modes.
     pub(crate) explanation: String,
     pub(crate) topologies: Vec<TopologyVerdicts>,
+    /// The cause of the difference in load, if the runs of a third mode reveal it.
+    pub(crate) cause: Option<&'static str>,
 }
 
 /// Compares each pair of modes that ran. The pair of the thesis comes first.
@@ -58,9 +61,26 @@ pub(crate) fn contests(
             heading: format!("{name}: {a} against {b}"),
             explanation: format!("{} {}", describe(a)?, describe(b)?),
             topologies: all.iter().filter_map(|it| TopologyVerdicts::of(it, [a, b])).collect(),
+            cause: cause_of_saving(all).filter(|_| b == Mode::ThesisClassic),
         })
     };
     pairs.into_iter().filter_map(contest).collect()
+}
+
+/// Explains the saving of the thesis, if `classic` saves exactly as much on every network without following its links.
+fn cause_of_saving(all: &[Series<'_>]) -> Option<&'static str> {
+    for network in all.iter().flat_map(|series| &series.networks) {
+        let load = |mode| Some(network.mode(mode)?.estimate(Figure::Load)?.mean);
+        let matching = load(Mode::ThesisMatching)?;
+        if matching >= load(Mode::ThesisClassic)?
+            || (matching - load(Mode::Classic)?).abs() > ROUNDING
+        {
+            return None;
+        }
+    }
+    Some(
+        "The saving in copies comes from dropping duplicates: classic saves as many without matching.",
+    )
 }
 
 /// Says what a mode does with a duplicate, which determines most of its load.
@@ -80,7 +100,8 @@ pub(crate) fn method(results: &Results, extra: &ExtraResults) -> String {
     let mut sentences = vec![format!(
         "The time runs until the last node has the message, and the load counts all copies in the window. Figures \
          are means with 95 % confidence intervals (runs per mode and network: {}). A verdict needs a difference \
-         whose own interval excludes zero, and holds for the smaller sizes unless they are named.",
+         whose own interval excludes zero, which chance alone causes once in twenty times. Each verdict also holds \
+         for the smaller sizes that it does not name.",
         range(results.summary.iter().map(|group| group.repeats))
     )];
     sentences.extend(header.interval_ms.map(|ms| format!("Nodes tick every {ms} ms.")));
@@ -146,12 +167,15 @@ pub(super) fn to_text(results: &Results, extra: &ExtraResults, width: usize) -> 
     };
     let all = Series::all(results);
     let mut blocks: Vec<String> = warnings(results, extra).iter().map(|it| paragraph(it)).collect();
-    for Contest { heading, topologies, .. } in contests(&all, results, extra) {
+    for Contest { heading, topologies, cause, .. } in contests(&all, results, extra) {
         let item = |TopologyVerdicts { title, statements: [time, load] }| {
             let (on_time, on_load) = (time.claim, load.opening());
             format!("On the {title}, {on_time}: {} {on_load}: {}", time.evidence, load.evidence)
         };
-        blocks.push(list(&heading, topologies.into_iter().map(item).collect()));
+        blocks.push(list(
+            &heading,
+            topologies.into_iter().map(item).chain(cause.map(str::to_owned)).collect(),
+        ));
     }
     if let Some(series) = all.first()
         && let Some(network) = series.networks.last()

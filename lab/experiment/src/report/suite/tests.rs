@@ -47,3 +47,14 @@ fn no_mode_wins_by_chance_or_by_an_unfinished_broadcast() {
         assert!(text.contains(present) && !text.contains(absent), "{text}");
     }
 }
+
+#[test]
+fn duplicates_explain_the_saving_only_if_classic_saves_as_much() {
+    for (copies, is_explained) in [(320, true), (640, false)] {
+        let mut runs = [Mode::Classic, Mode::ThesisMatching, Mode::ThesisClassic]
+            .map(|mode| run(Topology::Ring, 2, mode, 0));
+        runs[0].tick_copies_in_window = copies;
+        let results = Results::new(BTreeMap::new(), Vec::new(), runs.into());
+        assert_eq!(cause_of_saving(&Series::all(&results)).is_some(), is_explained);
+    }
+}
