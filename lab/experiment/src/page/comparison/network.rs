@@ -38,6 +38,8 @@ pub(super) fn section(comparison: &Comparison) -> String {
 }
 
 /// Renders the drawings side by side as an SVG file, which has its own background and follows the reader's theme.
+///
+/// To renew the manual's picture, run `kv-lab compare --runtime sim`, and copy its `comparison.svg` to `docs/drawings`.
 pub(crate) fn picture(comparison: &Comparison) -> String {
     const MARGIN: f64 = 16.0;
     let rows = rows_to_draw(comparison);

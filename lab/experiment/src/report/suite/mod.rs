@@ -12,7 +12,7 @@ use kv_config::Mode;
 use kv_config::table::{Column, NONE, Sheet};
 use kv_config::terminal::escape;
 
-use super::checks::{FindingKind, findings};
+use super::checks::findings;
 use super::sentences::{recipients, timing};
 use super::short::range;
 use super::{ExtraResults, Header, Results};
@@ -42,7 +42,7 @@ pub(crate) fn contests(
     extra: &ExtraResults,
 ) -> Vec<Contest> {
     // Runs with different flags allow no verdict.
-    if findings(results, extra).iter().any(|finding| finding.kind == FindingKind::MixedRuns) {
+    if extra.has_mixed_runs() {
         return Vec::new();
     }
     let header = &results.header;
