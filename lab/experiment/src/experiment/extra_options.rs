@@ -26,6 +26,8 @@ pub struct ExtraOptions {
     pub bandwidth: Option<Bandwidth>,
     /// Round trips between the nodes. They replace the delay of [`Options::place`].
     pub round_trips: Option<Arc<RoundTrips>>,
+    /// Whether the experiment is the thesis' suite.
+    pub(crate) is_suite: bool,
 }
 
 impl ExtraOptions {

@@ -21,6 +21,7 @@ mod processes;
 pub mod run;
 mod run_driver;
 mod simulated_nodes;
+pub(crate) mod suite;
 mod udp_check;
 
 use std::path::Path;
@@ -83,7 +84,10 @@ pub fn run_all_with(
         Some(matrix) => with_round_trips(options, matrix)?,
         None => options.clone(),
     };
-    let plans = plans::of(options)?;
+    let mut plans = plans::of(options)?;
+    if extra.is_suite {
+        suite::fit_windows(options, &mut plans);
+    }
     if options.go_on == Continue::Never && folder::run_dirs(&options.out).is_ok() {
         return Err(ExperimentError::Occupied { out: options.out.clone() });
     }
@@ -114,7 +118,8 @@ fn run_plans(
     extra: &ExtraOptions,
     plans: &[RunPlan],
 ) -> Result<Results, ExperimentError> {
-    let setup = Setup::new(extra.payload, extra.bandwidth, extra.round_trips.as_deref());
+    let mut setup = Setup::new(extra.payload, extra.bandwidth, extra.round_trips.as_deref());
+    setup.is_suite = extra.is_suite;
     folder::write_setup(&options.out, &setup)?;
     folder::write_graphs(&options.out, &options.graphs)?;
     let bar = progress_bar(plans.len());
