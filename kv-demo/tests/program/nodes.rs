@@ -510,3 +510,30 @@ fn a_trace_of_the_thesis_form_has_the_originals_lines() {
     assert!(text.contains("I create a message called "), "{text}");
     assert!(text.contains(&format!("I send a packet to {}, now time ", b.gossip)), "{text}");
 }
+
+#[test]
+fn report_counts_the_copies_of_running_nodes_in_either_format() {
+    for format in ["json", "thesis"] {
+        let dir = Dir::new(&format!("own-cluster-{format}"));
+        let start = |name: &str, flags: &[&str]| {
+            let file = dir.path().join(format!("{name}.trace"));
+            let trace = ["--trace", file.to_str().unwrap(), "--trace-format", format];
+            Node::start(&dir, name, &[&trace[..], flags].concat())
+        };
+        let a = start("a", &[]);
+        let b = start("b", &["--join", &a.join()]);
+        a.wait_live(2);
+        b.wait_live(2);
+        a.get("/add?key=mgossip&val=better");
+        let row = wait_for("the receipt in the report", || {
+            let flags = ["--window", "60s", "--format", "json"];
+            let output = binary().arg("report").arg(dir.path()).args(flags).output().unwrap();
+            let [row]: [serde_json::Value; 1] = serde_json::from_slice(&output.stdout).ok()?;
+            (row["reached"] == 2).then_some(row)
+        });
+        assert_eq!(row["nodes"], 2, "{row}");
+        // A busy machine may cause retransmissions.
+        assert!(row["packets_in_window"].as_u64() >= Some(1), "{row}");
+        assert_eq!(row["copies_in_window"], row["packets_in_window"], "{row}");
+    }
+}

@@ -16,10 +16,10 @@ use crate::report::{ExtraResults, Results, original, write_file};
 
 #[derive(Debug, Args)]
 pub struct ReportArgs {
-    /// Directory written by a comparison or an experiment, or one with logs of the thesis' original program:
-    /// logs/Node1.log, ...
+    /// Directory written by a comparison or an experiment, or one with the traces of nodes that you started with
+    /// --trace, or with logs of the thesis' original program, such as logs/Node1.log
     dir: PathBuf,
-    /// For logs of the original: time during which packets are counted [default: D seconds among 2^D nodes]
+    /// For nodes started by hand: time during which packets are counted [default: D seconds among 2^D nodes]
     #[arg(long, value_name = "TIME", value_parser = kv_config::millis)]
     window: Option<u32>,
     /// File for the page [default: report.html in DIR]
@@ -43,8 +43,11 @@ impl ReportArgs {
             if comparison.exists() {
                 return finish_comparison(&Comparison::read(&comparison)?, self.format, &page);
             }
-            let logs = original::read(&self.dir, self.window.map(Into::into))?;
+            let logs = original::read_messages(&self.dir, self.window.map(Into::into))?;
             if !logs.is_empty() {
+                if self.open || self.html.is_some() {
+                    tell("no page is written for nodes that were started by hand".to_owned());
+                }
                 return print_original(&logs, self.format);
             }
         }
@@ -116,11 +119,13 @@ pub(super) fn finish_comparison(
     Ok(())
 }
 
-fn print_original(runs: &[original::OriginalRun], format: OutputFormat) -> Outcome {
+fn print_original(runs: &[original::MessageFigures], format: OutputFormat) -> Outcome {
     let mut out = io::stdout().lock();
     match format {
         OutputFormat::Json => writeln!(out, "{}", serde_json::to_string_pretty(runs)?)?,
-        OutputFormat::Table => write!(out, "{}", original::to_table(runs, table::width()))?,
+        OutputFormat::Table => {
+            write!(out, "{}", original::messages_to_table(runs, table::width()))?
+        }
     }
     Ok(())
 }

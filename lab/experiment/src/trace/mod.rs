@@ -28,6 +28,7 @@ use clap::ValueEnum;
 use kv_config::Mode;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use reader::is_trace_file;
 pub use reader::{LINE_LEN_MAX, Trace, TraceError, TraceProblem, parse, read};
 pub use recorder::{Recorder, TraceFileError, record_to, tag};
 pub use writer::TraceWriter;
@@ -114,8 +115,8 @@ pub enum Event {
         why: Why,
         /// Length of the datagram without UDP and IP headers. 0 if the trace does not contain it.
         bytes: u32,
-        /// Rumours in the datagram with their number of copies. Empty in a thesis log, in which a line stands for one
-        /// copy and does not name the rumour.
+        /// Rumours in the datagram with their number of copies. In a thesis log, each copy is an event of its own.
+        /// Empty in a log of the original program, which does not name the rumour.
         rumors: Vec<(RumorTag, u32)>,
     },
     /// The node sent a datagram with control messages about rumours, but without a rumour. Recorded only during the

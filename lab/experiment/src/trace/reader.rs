@@ -2,6 +2,7 @@
 //! [`LINE_LEN_MAX`].
 
 use core::net::SocketAddr;
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
@@ -9,7 +10,7 @@ use std::path::Path;
 use kv_config::text_file::{self, BadText};
 use kv_config::{Mode, Place};
 
-use super::{Event, TraceFormat, thesis_log};
+use super::{Event, RumorTag, TraceFormat, thesis_log};
 
 /// Maximum length of a line without the line feed, in bytes.
 ///
@@ -110,8 +111,20 @@ pub fn read(path: &Path) -> Result<Trace, TraceError> {
     })
 }
 
-/// Returns whether the beginning of a file shows UTF-16 or line ends other than `
-/// `.
+/// Returns whether the beginning of a file has the first line of one of our traces, in either format.
+pub(crate) fn is_trace_file(path: &Path) -> bool {
+    let mut start = Vec::new();
+    // Opening a named pipe would block.
+    let is_read = path.is_file()
+        && File::open(path).and_then(|file| file.take(1024).read_to_end(&mut start)).is_ok();
+    // An editor may have added a byte order mark, or the zeros of UTF-16.
+    start.retain(|byte| (b' '..=b'~').contains(byte));
+    let start = String::from_utf8_lossy(&start);
+    is_read
+        && (start.contains(thesis_log::START) || start.replace(' ', "").contains(r#""ev":"node""#))
+}
+
+/// Returns whether the beginning of a file shows UTF-16 or line ends without a line feed.
 fn was_converted(start: &[u8]) -> bool {
     start.iter().take(2).any(|byte| matches!(byte, 0 | 0xfe | 0xff))
         || start.contains(&b'\r') && !start.contains(&b'\n')
@@ -133,6 +146,7 @@ pub fn parse(node: &str, input: impl BufRead) -> Result<Trace, TraceError> {
         is_torn: false,
     };
     let mut is_first = true;
+    let mut message_ids = BTreeMap::new();
     loop {
         match lines.next()? {
             // Editors may leave empty lines.
@@ -144,13 +158,22 @@ pub fn parse(node: &str, input: impl BufRead) -> Result<Trace, TraceError> {
                 let pushed = trace.push(line, is_first);
                 pushed.map_err(|problem| at(Some(number), problem))?;
                 is_first = false;
+                if trace.format == TraceFormat::Thesis
+                    && let Some(Event::Create { id, .. } | Event::Recv { id, .. }) =
+                        trace.events.last()
+                {
+                    message_ids.extend(thesis_log::parse_tag(line).map(|tag| (tag, *id)));
+                }
             }
             // Editors may remove the last line feed. A JSON object is complete without it.
             TraceLine::Torn(line) if line.starts_with('{') && line.ends_with('}') => {
                 trace.is_torn = trace.push(line, is_first).is_err();
             }
             TraceLine::Torn(_) => trace.is_torn = true,
-            TraceLine::End => return Ok(trace),
+            TraceLine::End => {
+                trace.rename_copies(&message_ids);
+                return Ok(trace);
+            }
         }
     }
 }
@@ -165,6 +188,18 @@ impl Trace {
     #[must_use]
     pub const fn is_blank(&self) -> bool {
         self.addr.is_none() && self.events.is_empty()
+    }
+
+    /// Replaces the tags of sent copies by the ids under which a thesis log records creations and receipts. Only those
+    /// ids also appear in the logs of the original program, whose nodes may be part of the same cluster.
+    fn rename_copies(&mut self, message_ids: &BTreeMap<RumorTag, RumorTag>) {
+        for event in &mut self.events {
+            if let Event::Send { rumors, .. } = event {
+                for (tag, _) in rumors {
+                    *tag = *message_ids.get(tag).unwrap_or(tag);
+                }
+            }
+        }
     }
 
     fn push(&mut self, line: &str, is_first: bool) -> Result<(), TraceProblem> {
@@ -200,6 +235,7 @@ impl Trace {
         let event = thesis_log::parse_line(line).map_err(|thesis_log::Garbled| {
             TraceProblem::HalfALine { start: line.chars().take(80).collect() }
         })?;
+        self.mode = self.mode.or_else(|| thesis_log::parse_start(line));
         self.events.extend(event);
         Ok(())
     }
@@ -249,7 +285,7 @@ impl<R: BufRead> TraceLines<R> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{RumorTag, TraceWriter, Why};
+    use super::super::{TraceWriter, Why};
     use super::*;
     use proptest::prelude::*;
 
@@ -287,7 +323,7 @@ mod tests {
         let to = "127.0.0.1:4002".parse().unwrap();
         let events = [
             Event::Create { t: 2, id: RumorTag(9) },
-            Event::Send { t: 3, to, why: Why::Tick, bytes: 0, rumors: vec![] },
+            Event::Send { t: 3, to, why: Why::Now, bytes: 0, rumors: vec![(RumorTag(9), 1)] },
             Event::Recv { t: 4, id: RumorTag(8), from: None, hop: None },
         ];
         for format in [TraceFormat::Json, TraceFormat::Thesis] {
@@ -297,12 +333,7 @@ mod tests {
             let node = Event::Node { t: 1, node: "stem".into(), addr, mode: Mode::Classic };
             writer.record(&node, None).unwrap();
             for event in &events {
-                // A thesis log has one line per copy, so each send event needs one.
-                let mut event = event.clone();
-                if let (TraceFormat::Thesis, Event::Send { rumors, .. }) = (format, &mut event) {
-                    rumors.push((RumorTag(9), 1));
-                }
-                writer.record(&event, None).unwrap();
+                writer.record(event, None).unwrap();
             }
             drop(writer);
             let trace = parse("stem", out.as_slice()).unwrap();

@@ -27,6 +27,8 @@ pub struct TraceFileError {
 
 /// Creates a recorder that writes to a file.
 ///
+/// Each event is written at once, so the trace is complete while the node runs and after the node was killed.
+///
 /// # Errors
 ///
 /// [`TraceFileError`] if the file cannot be created.
@@ -37,7 +39,7 @@ pub fn record_to(
 ) -> Result<Recorder<File>, TraceFileError> {
     let file =
         File::create(path).map_err(|source| TraceFileError { path: path.to_owned(), source })?;
-    Ok(Recorder::new(mode, Some(TraceWriter::new(file, format))))
+    Ok(Recorder { is_buffered: false, ..Recorder::new(mode, Some(TraceWriter::new(file, format))) })
 }
 
 /// Records the trace of one node. Does nothing without a writer.
@@ -47,13 +49,15 @@ pub struct Recorder<W: Write> {
     trace: Option<TraceWriter<W>>,
     /// Remaining number of recorded datagrams with nothing but ids. `None` before the measurement.
     told_left: Option<u32>,
+    /// Whether events may wait in memory until the end, which saves a system call for each.
+    is_buffered: bool,
 }
 
 impl<W: Write> Recorder<W> {
     /// Creates a recorder for a node in the given mode.
     #[must_use]
     pub const fn new(mode: Mode, trace: Option<TraceWriter<W>>) -> Self {
-        Self { mode, trace, told_left: None }
+        Self { mode, trace, told_left: None, is_buffered: true }
     }
 
     /// Records the beginning of the measurement.
@@ -94,7 +98,10 @@ impl<W: Write> Recorder<W> {
     fn record(&mut self, event: &Event, message: Option<&[u8]>) {
         let Some(trace) = &mut self.trace else { return };
         let thesis_id = message.and_then(thesis::id_of).map(|id| id.0);
-        if let Err(error) = trace.record(event, thesis_id) {
+        let recorded = trace.record(event, thesis_id);
+        if let Err(error) =
+            recorded.and_then(|()| if self.is_buffered { Ok(()) } else { trace.flush() })
+        {
             tracing::error!(%error, "the trace cannot be written and ends here");
             self.trace = None;
         }

@@ -8,17 +8,33 @@
 //! .*I send a packet to ([\d,.]+):(\d+), now time (\d+).*
 //! ```
 //!
-//! Times are in nanoseconds since the Unix epoch. A send line stands for one copy sent by a gossip tick; piggybacked
-//! and forwarded copies have no line. The third pattern supports only IPv4. Our lines with IPv6 addresses have the same
-//! form, but only our reader understands them.
+//! Times are in nanoseconds since the Unix epoch. A send line stands for one copy. The original does not log the copies
+//! that it adds to probes. The third pattern supports only IPv4. Our lines with IPv6 addresses have the same form, but
+//! only our reader understands them.
+//!
+//! Our nodes spread several rumours at a time, and not only at ticks. They record this where the scripts do not look,
+//! which is at the end of a line and in lines of other kinds:
+//!
+//! ```text
+//! I start in mode thesis-matching
+//! I receive a message called 42, now time is 170, rumour 00000000000000ff
+//! I send a packet to 10.0.0.1:30000, now time 171, rumour 00000000000000ff, why tick
+//! I piggyback a copy to 10.0.0.2:30000, now time 172, rumour 00000000000000ff, why probe
+//! ```
 
 use core::net::SocketAddr;
 
-use super::{Event, RumorTag, Why};
+use kv_config::Mode;
 
+use super::{CopyKind, Event, RumorTag, Why};
+
+pub(super) const START: &str = "I start in mode ";
 const CREATE: &str = "I create a message called ";
 const RECEIVE: &str = "I receive a message called ";
 const SEND: &str = "I send a packet to ";
+const PIGGYBACK: &str = "I piggyback a copy to ";
+const RUMOR: &str = ", rumour ";
+const WHY: &str = ", why ";
 const TIME: &str = ", now time ";
 const TIME_OF_RECEIPT: &str = ", now time is ";
 
@@ -30,8 +46,38 @@ pub(super) fn receive_line(id: u64, t: u64) -> String {
     format!("{RECEIVE}{id}{TIME_OF_RECEIPT}{t}")
 }
 
-pub(super) fn send_line(to: SocketAddr, t: u64) -> String {
+fn send_line(to: SocketAddr, t: u64) -> String {
     format!("{SEND}{to}{TIME}{t}")
+}
+
+/// Formats one copy of a rumour. The original's scripts count the line as a packet unless the copy was piggybacked.
+pub(super) fn copy_line(to: SocketAddr, t: u64, tag: RumorTag, why: Why) -> String {
+    let line = match why.kind() {
+        CopyKind::Piggyback => format!("{PIGGYBACK}{to}{TIME}{t}"),
+        CopyKind::Tick | CopyKind::Immediate | CopyKind::Repair => send_line(to, t),
+    };
+    let why = serde_json::json!(why);
+    format!("{}{WHY}{}", with_tag(&line, tag), why.as_str().unwrap_or_default())
+}
+
+/// Appends the tag of the rumour that a line is about.
+pub(super) fn with_tag(line: &str, tag: RumorTag) -> String {
+    format!("{line}{RUMOR}{tag}")
+}
+
+/// Returns the tag that [`with_tag`] has appended. `None` for a line of the original.
+pub(super) fn parse_tag(line: &str) -> Option<RumorTag> {
+    field(line, RUMOR)?.parse().ok()
+}
+
+/// Returns the mode that the first line of one of our logs names. `None` for any other line.
+pub(super) fn parse_start(line: &str) -> Option<Mode> {
+    field(line, START)?.parse().ok()
+}
+
+/// Returns the text between a label and the next comma.
+fn field<'a>(line: &'a str, label: &str) -> Option<&'a str> {
+    line.split_once(label)?.1.split(',').next()
 }
 
 /// Error for a line that starts like a message, but does not continue like one.
@@ -42,7 +88,7 @@ pub(super) struct Garbled;
 pub(super) fn parse_line(line: &str) -> Result<Option<Event>, Garbled> {
     // Find the last match, as the leading `.*` of the patterns does.
     let find = |start| line.rfind(start).map(|at| (at, start));
-    let last = [CREATE, RECEIVE, SEND].into_iter().filter_map(find).max();
+    let last = [CREATE, RECEIVE, SEND, PIGGYBACK].into_iter().filter_map(find).max();
     let Some((at, start)) = last else { return Ok(None) };
     let rest = &line[at + start.len()..];
     let event = match start {
@@ -66,7 +112,12 @@ fn parse_message(rest: &str, separator: &str) -> Option<(RumorTag, u64)> {
 fn parse_send(rest: &str) -> Option<Event> {
     let (to, t) = rest.split_once(TIME)?;
     let (to, t) = (to.parse().ok()?, leading_number(t)?);
-    Some(Event::Send { t, to, why: Why::Tick, bytes: 0, rumors: Vec::new() })
+    let why = match field(rest, WHY) {
+        Some(word) => serde_json::from_value(word.into()).ok()?,
+        None => Why::Tick,
+    };
+    let rumors = parse_tag(rest).map(|tag| (tag, 1)).into_iter().collect();
+    Some(Event::Send { t, to, why, bytes: 0, rumors })
 }
 
 fn leading_number(text: &str) -> Option<u64> {

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufWriter, Write};
 
-use super::{Event, RumorTag, TraceFormat, Why, thesis_log};
+use super::{Event, RumorTag, TraceFormat, thesis_log};
 
 /// Buffered writer of one node's trace. If the process crashes, unflushed events are lost, and the last line may be
 /// truncated, which the reader reports.
@@ -70,27 +70,26 @@ impl<W: Write> TraceWriter<W> {
     fn record_thesis(&mut self, event: &Event, thesis_id: Option<i64>) -> io::Result<()> {
         let decimal = |tag: RumorTag| thesis_id.map_or(tag.0, i64::cast_unsigned);
         match event {
+            Event::Node { mode, .. } => writeln!(self.out, "{}{mode}", thesis_log::START),
             Event::Create { t, id } => {
-                writeln!(self.out, "{}", thesis_log::create_line(decimal(*id), *t))
+                let line = thesis_log::create_line(decimal(*id), *t);
+                writeln!(self.out, "{}", thesis_log::with_tag(&line, *id))
             }
             Event::Recv { t, id, .. } => {
-                writeln!(self.out, "{}", thesis_log::receive_line(decimal(*id), *t))
+                let line = thesis_log::receive_line(decimal(*id), *t);
+                writeln!(self.out, "{}", thesis_log::with_tag(&line, *id))
             }
-            Event::Send { t, to, why: Why::Tick, rumors, .. } => {
-                let line = thesis_log::send_line(*to, *t);
-                for (_, copies) in rumors {
-                    for _ in 0..*copies {
+            Event::Send { t, to, why, rumors, .. } => {
+                for &(tag, copies) in rumors {
+                    let line = thesis_log::copy_line(*to, *t, tag, *why);
+                    for _ in 0..copies {
                         writeln!(self.out, "{line}")?;
                     }
                 }
                 Ok(())
             }
-            // The original's log contains neither other datagrams nor the identity of the node.
-            Event::Send { .. }
-            | Event::Tell { .. }
-            | Event::Node { .. }
-            | Event::Mark { .. }
-            | Event::End { .. } => Ok(()),
+            // The original's log contains neither control messages nor counters.
+            Event::Tell { .. } | Event::Mark { .. } | Event::End { .. } => Ok(()),
         }
     }
 }
@@ -98,6 +97,7 @@ impl<W: Write> TraceWriter<W> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::trace::Why;
     use kv_config::Mode;
     use std::collections::BTreeMap;
 
@@ -114,22 +114,22 @@ mod tests {
     fn thesis_writes_one_line_per_copy_of_the_tick() {
         assert_eq!(
             written(TraceFormat::Thesis, &events(Why::Tick), Some(42)),
-            "I create a message called 42, now time 2, broadcast to others\n\
-             I receive a message called 42, now time is 3\n\
-             I send a packet to 10.0.0.1:1, now time 4\n\
-             I send a packet to 10.0.0.1:1, now time 4\n\
-             I send a packet to 10.0.0.1:1, now time 4\n"
+            "I start in mode classic\n\
+             I create a message called 42, now time 2, broadcast to others, rumour 00000000000000ff\n\
+             I receive a message called 42, now time is 3, rumour 00000000000000ff\n\
+             I send a packet to 10.0.0.1:1, now time 4, rumour 00000000000000ff, why tick\n\
+             I send a packet to 10.0.0.1:1, now time 4, rumour 00000000000000ff, why tick\n\
+             I send a packet to 10.0.0.1:1, now time 4, rumour 0000000000000001, why tick\n"
         );
     }
 
     #[test]
-    fn thesis_leaves_out_copies_that_the_tick_did_not_send() {
-        for why in [Why::Now, Why::Probe, Why::Ack, Why::Nack, Why::Ask, Why::Relay, Why::Other] {
-            assert!(
-                !written(TraceFormat::Thesis, &events(why), None).contains("I send"),
-                "{why:?}"
-            );
-        }
+    fn the_originals_scripts_see_all_copies_except_piggybacked_ones() {
+        let packets =
+            |why| written(TraceFormat::Thesis, &events(why), None).matches("I send").count();
+        assert_eq!([Why::Tick, Why::Now, Why::Repair].map(packets), [3; 3]);
+        let others = [Why::Probe, Why::Ack, Why::Nack, Why::Ask, Why::Relay, Why::Other];
+        assert_eq!(others.map(packets), [0; 6]);
     }
 
     #[test]
