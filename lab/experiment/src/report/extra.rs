@@ -35,6 +35,9 @@ struct MatrixSource {
     file: String,
     /// Number of hosts in the file.
     hosts: usize,
+    /// How the file was read. Empty for a plain matrix of round trips in milliseconds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    remarks: Vec<String>,
 }
 
 impl ExtraResults {
@@ -57,7 +60,11 @@ impl Setup {
         Self {
             payload_bytes: payload,
             bandwidth_bits_per_second: bandwidth,
-            round_trips: matrix.map(|it| MatrixSource { file: it.file_name(), hosts: it.hosts() }),
+            round_trips: matrix.map(|it| MatrixSource {
+                file: it.file_name(),
+                hosts: it.hosts(),
+                remarks: it.remarks().to_vec(),
+            }),
         }
     }
 
@@ -72,11 +79,13 @@ impl Setup {
         let bandwidth = self.bandwidth_bits_per_second.map(|bandwidth| {
             format!("From the first message on, each node sent and received at {bandwidth}/s.")
         });
-        let round_trips = self.round_trips.as_ref().map(|MatrixSource { file, hosts }| {
-            format!(
-                "Delays are half of the round trips in {file}. Nodes took its {hosts} hosts in turn, \
-                 from the first line on."
-            )
+        let round_trips = self.round_trips.as_ref().map(|MatrixSource { file, hosts, remarks }| {
+            let delays = if remarks.is_empty() {
+                format!("Delays are half of the round trips in {file}")
+            } else {
+                format!("Delays come from {file}: {}", remarks.join("; "))
+            };
+            format!("{delays}. Nodes took its {hosts} hosts in turn, from the first line on.")
         });
         [payload, bandwidth, round_trips].into_iter().flatten()
     }

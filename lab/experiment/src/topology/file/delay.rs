@@ -5,7 +5,7 @@ use core::time::Duration;
 use super::number::DecimalSigns;
 
 /// Nanoseconds per millisecond.
-const MS: u32 = 1_000_000;
+pub(super) const MS: u32 = 1_000_000;
 
 /// Units with their length in nanoseconds. The first four are used for writing.
 const UNITS: [(&str, u32); 8] = [
@@ -162,7 +162,7 @@ pub(super) fn is_apart(number: &str, unit: &str) -> bool {
 }
 
 /// Length of a unit in nanoseconds.
-fn length_of(unit: &str) -> Option<u32> {
+pub(super) fn length_of(unit: &str) -> Option<u32> {
     let is_it = |(name, _): &&(&str, u32)| name.eq_ignore_ascii_case(unit);
     UNITS.iter().find(is_it).map(|(_, length)| *length)
 }

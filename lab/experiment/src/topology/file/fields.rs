@@ -93,3 +93,10 @@ pub(super) fn unquoted(field: &str) -> Cow<'_, str> {
     let inner = field.strip_prefix('\'').and_then(|field| field.strip_suffix('\''));
     inner.filter(|inner| !inner.is_empty()).unwrap_or(field).into()
 }
+
+/// Returns whether a line is drawn between the rows of a table: `|---|:-:|`, `+-----+` or `---- ----`.
+pub(super) fn is_rule(line: &str) -> bool {
+    let is_drawn = |letter| matches!(letter, '-' | '=' | '+' | '|' | ':' | ' ' | '\t');
+    (line.contains("--") || line.contains("==") || line.starts_with('|') && line.contains('-'))
+        && line.chars().all(is_drawn)
+}

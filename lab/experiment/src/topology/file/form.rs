@@ -2,7 +2,7 @@
 
 use super::problem::{EdgeListProblem, Found};
 use super::raw::Raw;
-use super::{LINKS_MAX, dot, gml, graphml, list, nodes, numbered};
+use super::{LINKS_MAX, dot, gml, graphml, list, matrix, nodes, numbered};
 
 /// Number of lines examined to detect the format.
 const HEAD_LINES: usize = 200;
@@ -53,7 +53,7 @@ pub(super) fn read(text: &str) -> Result<Raw<'_>, Found> {
     if is_tgf(text) {
         return not_read("the Trivial Graph Format");
     }
-    list::read(text)
+    matrix::read_network(text).unwrap_or_else(|| list::read(text))
 }
 
 /// Returns whether a list has more lines than the maximum number of links. Much faster than reading them.

@@ -4,9 +4,10 @@
 //! |---|---|
 //! | `form` | detection of the format |
 //! | `list` | lists and tables: a link per line, or a node with its neighbours |
+//! | `matrix` | latency tables, as networks and as round trips |
 //! | `nodes` | configuration files of nodes |
 //! | `graphml`, `gml`, `dot`, `numbered` | GraphML; GML; DOT; Pajek, Matrix Market and METIS |
-//! | `fields`, `delay`, `number` | fields of a line; delays of links; numbers of all countries |
+//! | `records`, `fields`, `delay`, `number` | rows of a table; fields of a line; delays of links; numbers of all countries |
 //! | `raw` | parsed contents of any format |
 //! | `build`, `fit`, `groups` | construction of the graph; permitted reductions; connected components |
 //! | `written` | writing a graph |
@@ -24,11 +25,13 @@ mod gml;
 mod graphml;
 mod groups;
 mod list;
+mod matrix;
 mod nodes;
 mod number;
 mod numbered;
 mod problem;
 mod raw;
+mod records;
 mod written;
 
 use core::fmt;

@@ -13,7 +13,6 @@
 mod columns;
 mod counted;
 mod delays;
-mod records;
 mod shape;
 mod sheet;
 mod top;
@@ -38,6 +37,11 @@ pub(super) fn read(text: &str) -> Result<Raw<'_>, Found> {
         raw.remarks.push("commas were taken for parts of the names".to_owned());
         Ok(raw)
     })
+}
+
+/// Returns whether a header names the two ends of links, as `Source` and `Target` do.
+pub(super) fn names_ends(header: &[Cow<'_, str>]) -> bool {
+    Columns::of(header).is_some()
 }
 
 fn read_sheet<'a>(text: &'a str, sheet: Sheet<'a>) -> Result<Raw<'a>, Found> {

@@ -3,10 +3,10 @@
 use core::iter::once;
 use std::borrow::Cow;
 
-use super::records::{SEPARATORS, records};
 use crate::topology::file::delay;
-use crate::topology::file::fields::{Fields, between, quoted, unquoted, words};
+use crate::topology::file::fields::{Fields, between, is_rule, quoted, unquoted, words};
 use crate::topology::file::problem::EdgeListProblem;
+use crate::topology::file::records::{SEPARATORS, records};
 
 /// Number of lines examined to detect the separator.
 const SAMPLE_LINES: usize = 1_000;
@@ -240,13 +240,6 @@ fn content(line: &str) -> Option<&str> {
     }
     let line = without_comment(line).trim_end_matches([';', ',', ' ', '\t']);
     (!line.is_empty()).then_some(line)
-}
-
-/// Returns whether a line is drawn between the rows of a table: `|---|:-:|`, `+-----+` or `---- ----`.
-fn is_rule(line: &str) -> bool {
-    let is_drawn = |letter| matches!(letter, '-' | '=' | '+' | '|' | ':' | ' ' | '\t');
-    (line.contains("--") || line.contains("==") || line.starts_with('|') && line.contains('-'))
-        && line.chars().all(is_drawn)
 }
 
 /// Removes a comment after a `#` or `%` between spaces, or after `//` preceded by a space, outside of quotes. `Room #5`
