@@ -42,6 +42,35 @@ fn a_backup_is_written_into_a_named_pipe_and_does_not_replace_it() {
     assert!(reader.join().unwrap().starts_with(b"redb"));
 }
 
+#[cfg(unix)]
+#[test]
+fn a_backup_to_a_symbolic_link_creates_or_replaces_the_target() {
+    let dir = Dir::new("backup-link");
+    let (node, link, target) =
+        (start_node(&dir, "a"), dir.path().join("latest"), dir.path().join("monday"));
+    std::os::unix::fs::symlink("monday", &link).unwrap();
+    for _ in 0..2 {
+        assert!(command("backup", node.http).arg(&link).output().unwrap().status.success());
+        assert!(link.is_symlink() && fs::read(&target).unwrap().starts_with(b"redb"));
+        fs::write(&target, "an older backup").unwrap();
+    }
+}
+
+#[test]
+fn a_restored_backup_without_keys_is_not_reported_as_a_lost_store() {
+    let dir = Dir::new("backup-empty");
+    let mut node = start_node(&dir, "a");
+    let backup = command("backup -", node.http).output().unwrap().stdout;
+    assert_eq!(node.get("/add?key=later&val=write").0, 200);
+    node.signal("TERM");
+    node.wait_end();
+    put_store(&dir.path().join("a"), &backup);
+    let node = start_node(&dir, "a");
+    node.wait_value("later", None);
+    let log = node.log();
+    assert!(log.contains("an older copy") && !log.contains("is gone"), "{log}");
+}
+
 #[test]
 fn a_backup_of_a_running_node_has_every_acknowledged_write_and_is_useless_if_truncated() {
     let dir = Dir::new("node-backup");

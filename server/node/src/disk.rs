@@ -208,7 +208,9 @@ impl Disk {
         let DatabaseContent { saved: mut content, mut position, is_closed, is_copy, data_len } =
             read_content(&database, &creation_time).map_err(open_error)?;
         let (mut watermark, positions) = Watermark::open(&watermark_path).map_err(folder_error)?;
-        let is_new = content.known.is_empty() && content.records.is_empty();
+        // The backup of a store without keys is empty too, but unlike a new file it is marked as closed.
+        let is_backup = is_closed && position.is_none();
+        let is_new = content.known.is_empty() && content.records.is_empty() && !is_backup;
         if is_new && position.is_none() {
             report_replaced(&path, &positions);
         }
