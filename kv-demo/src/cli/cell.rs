@@ -131,11 +131,15 @@ enum CellCommand {
         cell: CellAddrArgs,
     },
     /// Write a consistent snapshot of all keys to a file
+    ///
+    /// The keys and the Redis data are from one moment, at any size. A server older than 0.1.6 may send them from two
+    /// moments, and the command then warns. If the cell has no leader, the command acts as with --stale, prints a
+    /// warning, and exits with 0.
     Backup {
         /// File to write, in the format of `consul kv export`; `-` for standard output
         #[arg(value_name = "FILE|-")]
         file: PathBuf,
-        /// Read from the queried server alone, without asking the leader: perhaps outdated, but complete
+        /// Save the state of the queried server without asking the leader. That state may lack the latest writes
         #[arg(long)]
         stale: bool,
         /// Output format
@@ -144,7 +148,10 @@ enum CellCommand {
         #[command(flatten)]
         cell: CellAddrArgs,
     },
-    /// Store all keys of a backup, or none
+    /// Store the keys of a backup in the cell
+    ///
+    /// The command stores all keys or none, unless it is interrupted, loses its connection, or cannot roll back. It then
+    /// says that the restore is partial. Run the same command again to complete the restore.
     Restore {
         /// File to read; `-` for standard input
         #[arg(value_name = "FILE|-")]

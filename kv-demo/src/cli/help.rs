@@ -253,7 +253,10 @@ address as soon as the import says so.
 Until then nothing changes at the old server, and Ctrl-C stops the import at any time. Clients must not write to the \
 new server until the import has finished.
 
-Functions and users are not imported. The exit code is 0 if every key was compared after its last write and is \
+Users and cached scripts are not imported. Libraries of functions are imported only into a cell, where they replace \
+libraries of the same name.
+
+The exit code is 0 if every key was compared after its last write and is \
 present, else 1. Only what was listed before the copy began is excepted: keys that --partial skips, and expiries of \
 single fields of hashes.";
 

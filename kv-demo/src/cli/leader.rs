@@ -11,7 +11,12 @@ use kv_node::node::Algorithm;
 use super::node_addr::{NodeAddrArgs, choose_node, quick_client};
 use super::values::algorithm;
 
+/// Help of `--http`. Unlike the other commands with that flag, `leader` fails at a cell's server.
+const HTTP_HELP: &str =
+    "HTTP address of a node. Of several addresses, the first at which a node answers is used";
+
 #[derive(Debug, Args)]
+#[command(mut_arg("http", |flag| flag.help(HTTP_HELP)))]
 pub(crate) struct LeaderArgs {
     #[command(flatten)]
     node: NodeAddrArgs,

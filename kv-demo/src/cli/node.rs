@@ -111,7 +111,8 @@ pub(crate) struct NodeArgs {
     #[arg(long, help_heading = EXPERIMENT)]
     mode: Option<Mode>,
     /// Advertised addresses of the members to link with, separated by commas. The flag may be repeated. For the modes
-    /// thesis-matching and matching
+    /// thesis-matching and matching. Unless you add `--overlay auto`, this flag at a single node makes the whole cluster
+    /// broadcast along trees instead of relays, without the relays' promises of delivery
     #[arg(long, value_name = "IP:PORT,...", value_parser = values::neighbors, help_heading = EXPERIMENT)]
     neighbor: Vec<Listed<SocketAddr>>,
     #[command(flatten, next_help_heading = EXPERIMENT)]

@@ -99,6 +99,10 @@ fn item(flag: &Arg, is_setting: bool) -> String {
         description += &format!(" Key: {}.", long.replace('-', "_"));
     }
     let mut item = format!(".TP\n\\fB{}\\fR\n{}", escape(&text.label), prose(&description));
+    item.extend(text.details.iter().map(|block| match block {
+        Block::Paragraph(text) => format!(".IP\n{}", prose(text)),
+        Block::Example(lines) => format!(".IP\n.nf\n{}\n.fi\n", escape(lines)),
+    }));
     for (name, help) in text.described_choices() {
         item += &format!(".RS\n.TP\n\\fB{}\\fR\n{}.RE\n", escape(name), prose(help));
     }

@@ -1,5 +1,7 @@
 //! `docs/reference/commands.md`, and the Markdown helpers that the other page shares.
 
+use std::collections::BTreeMap;
+
 use clap::{Arg, Command};
 
 use super::text::{self, Block, FlagText, LAB_GROUP};
@@ -18,6 +20,58 @@ man pages. For a summary that fits one screen, run a command with `-h`.
 Packages install the program under two names, `kv-demo` and `rumormill`, and both names accept the same commands. Every
 variable that begins with `KV_DEMO_` also works with the prefix `RUMORMILL_`.
 ";
+
+/// Rules that hold for all client commands.
+const CLIENT_RULES: &str = r#"
+## Addresses
+
+Every client command takes its address from `--http HOST:PORT`, or else from the variable `KV_DEMO_ADDR`. The default is
+`127.0.0.1:30500`, the HTTP port of a local node. For `lock` and `cell`, the default is `127.0.0.1:8500`, the HTTP port
+of a local server of a cell. `chat` does not read the variable, so give that command its addresses in `--cell`.
+
+A node's address serves every command, because a node forwards requests to the cell. So set the variable once on each
+machine.
+
+| commands | at a node | at a cell's server |
+|---|---|---|
+| `members`, `watch`, `rtt`, `doctor`, `keys` | work | work |
+| `top` | shows the node | shows the cell |
+| `lock`, `cell status` and the other `cell` commands, `chat --cell`, `kv --store cell` | are forwarded to the cell | work |
+| `kv --store node`, `services`, `service`, `run`, `leader`, `join`, `leave`, `forget`, `backup` | work | fail, and name the address to use |
+
+A node forwards your own token, so the cell grants you the same rights as it would directly. A lock that you take
+through a node [depends on that node](../how-to/cells.md#run-something-under-a-lock).
+
+The address may be a list that is separated by commas. A command then uses a server that answers, with two exceptions:
+
+- `service`, `run`, `join`, `leave`, `forget` and `keys` change one particular member, so they reject a list. So does
+  `backup`.
+- `kv` without `--store` uses the cell's store if a cell's server answers, and the nodes' store only if nodes answer at
+  all addresses. In any other case `kv` asks for `--store`, because a silent address might belong to a cell's server.
+
+If you give no address and no node runs on your machine, `members`, `watch`, `rtt` and `top` use a local server of a
+cell, and say so on standard error. All other commands only name the port that answers. They never switch to that port,
+because they could then write to a store or take a lock in a cell that you did not mean.
+
+## Output for scripts
+
+Every client command takes `--format json`. For `kv`, each result is one line that names the store:
+
+| command | output |
+|---|---|
+| `kv put config/color green` | `{"store":"node","stored":"config/color"}` |
+| `kv get config/color` | `{"key":"config/color","store":"node","value":"green"}` |
+| `kv list config/` | `{"keys":["config/color"],"store":"node"}` |
+| `kv delete config/color` | `{"deleted":"config/color","store":"node"}` |
+
+A value that is not UTF-8 appears as `value_base64` instead of `value`. `watch` prints the same object as `get`, with a
+`value` of `null` while the key does not exist. `delete --recurse` prints `deleted_prefix` instead of `deleted`. Errors
+are always plain text on standard error.
+"#;
+
+/// Flags that are described only once, each with a command that has the usual description.
+const COMMON_FLAGS: [(&str, &str); 4] =
+    [("format", "members"), ("config", "lock"), ("datacenter", "lock"), ("store", "kv")];
 
 /// Marks flags and variables as code, and escapes the characters that Markdown would interpret.
 pub(super) fn inline(text: &str) -> String {
@@ -63,7 +117,15 @@ pub(super) fn item(flag: &FlagText, description: &str) -> String {
     for (name, help) in flag.described_choices() {
         item += &wrap("  - ", &format!("`{name}`: {}", inline(help)));
     }
+    item.extend(flag.details.iter().map(|it| block("  ", it)));
     item
+}
+
+fn block(indent: &str, block: &Block) -> String {
+    match block {
+        Block::Paragraph(text) => format!("\n{}", wrap(indent, &inline(text))),
+        Block::Example(lines) => format!("\n{indent}```text\n{indent}{lines}\n{indent}```\n"),
+    }
 }
 
 fn full_item(flag: &Arg) -> String {
@@ -85,6 +147,16 @@ pub(super) fn commands(all: &Command) -> String {
         let (name, about) = (command.get_name(), inline(&text::sentence(&text::about(command))));
         page += &format!("| [`{name}`](#kv-demo-{name}) | {about} |\n");
     }
+    page += CLIENT_RULES;
+    page += "\n## Common flags\n\nEach command below names those of these flags that it accepts.\n\n\
+             - `--http <HOST:PORT,...>`: The [address](#addresses) of a node or of a cell's server.\n";
+    let common = COMMON_FLAGS.map(|(long, command)| {
+        let mut flags = text::flags(all.find_subcommand(command).unwrap());
+        flags.find(|flag| flag.get_long() == Some(long)).unwrap()
+    });
+    page.extend(common.map(full_item));
+    let mut sections =
+        Sections { common: common.map(FlagText::new).into(), described: BTreeMap::new() };
     page += "\n## Connection flags\n\nEvery command that sends requests to a node or a cell accepts these flags.\n\n";
     let members = all.find_subcommand("members").unwrap();
     page.extend(text::flags(members).filter(|flag| is_connection_flag(flag)).map(full_item));
@@ -93,35 +165,79 @@ pub(super) fn commands(all: &Command) -> String {
         if heading == LAB_GROUP {
             page += "\nPackages and the container image lack these commands. `cargo install` includes them.\n";
         }
-        page.extend(commands.into_iter().map(section));
+        page.extend(commands.into_iter().map(|command| sections.format(command)));
     }
     page
 }
 
-/// Formats a command and its subcommands.
-fn section(command: &Command) -> String {
-    let path = command.get_bin_name().unwrap();
-    let level = "#".repeat(1 + path.split(' ').count());
-    let mut section = format!("\n{level} {path}\n\n```text\n{}\n```\n", text::usage(command));
-    for block in text::description(command) {
-        section += &match block {
-            Block::Paragraph(text) => format!("\n{}", wrap("", &inline(&text))),
-            Block::Example(lines) => format!("\n```text\n{lines}\n```\n"),
+/// Writer of the commands' sections, which links to a text instead of repeating the text.
+struct Sections {
+    common: Vec<FlagText>,
+    /// Lists of values that have been described, each with the command in whose section it stands.
+    described: BTreeMap<Vec<(String, String)>, String>,
+}
+
+impl Sections {
+    /// Formats a command and its subcommands.
+    fn format(&mut self, command: &Command) -> String {
+        let path = command.get_bin_name().unwrap();
+        let level = "#".repeat(1 + path.split(' ').count());
+        let mut section = format!("\n{level} {path}\n\n```text\n{}\n```\n", text::usage(command));
+        let description = text::description(command);
+        // A command with a single subcommand may share its description with that subcommand.
+        if text::subcommands(command).all(|it| text::description(it) != description) {
+            section.extend(description.iter().map(|it| block("", it)));
+        }
+        if SERVERS.contains(&command.get_name()) {
+            section += "\nThe [configuration reference](configuration.md) lists the flags, with their variables and keys.\n";
+        } else if text::flags(command).next().is_some() {
+            section += &format!("\n{}", self.list_flags(command));
+        }
+        section.extend(text::subcommands(command).map(|it| self.format(it)));
+        section
+    }
+
+    fn list_flags(&mut self, command: &Command) -> String {
+        let (mut list, mut shared) = (String::new(), Vec::new());
+        for flag in text::flags(command).filter(|flag| !is_connection_flag(flag)) {
+            let text = FlagText::new(flag);
+            match flag.get_long().filter(|_| self.is_common(&text)) {
+                Some(long) => shared.push(format!("`--{long}`")),
+                None => list += &self.item(command.get_bin_name().unwrap(), text),
+            }
+        }
+        if text::flags(command).any(is_connection_flag) {
+            shared.push("[connection flags](#connection-flags)".to_owned());
+        }
+        if !shared.is_empty() {
+            list += &format!("- [Common flags](#common-flags): {}.\n", shared.join(", "));
+        }
+        list
+    }
+
+    fn is_common(&self, flag: &FlagText) -> bool {
+        let is_same = |common: &FlagText| {
+            (&common.label, common.in_full()) == (&flag.label, flag.in_full())
+                && common.choices.iter().map(|it| &it.0).eq(flag.choices.iter().map(|it| &it.0))
         };
+        // The section on addresses says which servers and how many of them each command accepts.
+        flag.variables.iter().any(|name| name == client::ADDR) || self.common.iter().any(is_same)
     }
-    if SERVERS.contains(&command.get_name()) {
-        section += "\nThe [configuration reference](configuration.md) lists the flags, with their variables and keys.\n";
-    } else {
-        let (connection, own): (Vec<_>, Vec<_>) =
-            text::flags(command).partition(|flag| is_connection_flag(flag));
-        if !own.is_empty() {
-            section += "\n";
+
+    fn item(&mut self, path: &str, mut flag: FlagText) -> String {
+        let mut link = String::new();
+        // Two values are no longer than a link to them.
+        if flag.described_choices().len() > 2 {
+            let first =
+                self.described.entry(flag.choices.clone()).or_insert_with(|| path.to_owned());
+            if first != path {
+                link = format!(
+                    "  The values are those of [`{first}`](#{}).\n",
+                    first.replace(' ', "-")
+                );
+                flag.choices.clear();
+            }
         }
-        section.extend(own.into_iter().map(full_item));
-        if !connection.is_empty() {
-            section += "\nThe command also accepts the [connection flags](#connection-flags).\n";
-        }
+        item(&flag, &flag.in_full()) + &link
     }
-    section.extend(text::subcommands(command).map(self::section));
-    section
 }

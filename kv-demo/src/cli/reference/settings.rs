@@ -4,7 +4,7 @@ use clap::{Arg, Command};
 use kv_config::settings::Settings;
 use kv_config::{Mode, Overrides, Preset};
 
-use super::markdown::{GENERATED, inline, is_connection_flag, item};
+use super::markdown::{GENERATED, is_connection_flag, item};
 use super::text::{self, FlagText};
 use crate::cli::client::ADDR;
 use crate::cli::environment::{SELECTORS, SERVERS};
@@ -15,6 +15,11 @@ const INTRODUCTION: &str = "\
 This page lists every setting of nodes (`kv-demo node`) and of a cell's servers (`kv-demo cell`). You can give a setting
 as a flag, as an environment variable, or as a key of the configuration file. A flag overrides the variable, and the
 variable overrides the key. [Configure](../how-to/configuration.md) explains the file and its tables.
+
+The variable and the key follow from the flag's name. For example, `--data-dir` has the variable `KV_DEMO_DATA_DIR` and
+the key `data_dir`. There are three exceptions: `--config` and `--name` have no key, and `--check` is only a flag.
+
+A setting applies to both nodes and servers, unless it is marked for one of them. A flag without a value is off by default.
 
 Every variable also works with the prefix `RUMORMILL_` instead of `KV_DEMO_`. If both are set, `RUMORMILL_` wins.
 ";
@@ -69,7 +74,7 @@ pub(super) fn page(all: &Command) -> String {
     page + FOREIGN_VARIABLES
 }
 
-/// Formats the flags under one heading: a table of their names, and a list of their descriptions.
+/// Formats the flags under one heading as a list.
 fn group(heading: &str, servers: [&Command; 2]) -> String {
     let flags = servers.map(|server| {
         text::flags(server)
@@ -85,47 +90,53 @@ fn group(heading: &str, servers: [&Command; 2]) -> String {
     if longs.is_empty() {
         return String::new();
     }
-    let mut table = format!(
-        "\n## {heading}\n\n| flag | variable | key | default | for |\n|---|---|---|---|---|\n"
-    );
-    let mut list = String::new();
+    let mut list = format!("\n## {heading}\n\n");
     for long in longs {
         let find = |flags: &Vec<&Arg>| {
             flags.iter().find(|it| it.get_long() == Some(long)).map(|it| FlagText::new(it))
         };
         let kinds = ["nodes", "servers"].into_iter().zip(flags.each_ref().map(find));
         let kinds: Vec<_> = kinds.filter_map(|(kind, flag)| Some((kind, flag?))).collect();
-        table += &row(long, &kinds);
-        let is_same = kinds.iter().all(|(_, flag)| {
-            flag.with_plain_choices() == kinds[0].1.with_plain_choices()
-                && flag.choices == kinds[0].1.choices
-        });
-        for (kind, flag) in kinds.iter().take(if is_same { 1 } else { 2 }) {
-            let start = if is_same { String::new() } else { format!("(for {kind}) ") };
-            list += &item(flag, &(start + &flag.with_plain_choices()));
-        }
+        kinds.iter().for_each(|(_, flag)| check_names(long, flag));
+        list += &entries(&kinds);
     }
-    format!("{table}\n{list}")
+    list
 }
 
-fn row(long: &str, kinds: &[(&str, FlagText)]) -> String {
-    let variable = kinds[0].1.variables.first().map(|name| format!("`{name}`")).unwrap_or_default();
-    let has_key = !variable.is_empty() && !SELECTORS.contains(&long);
-    let key = if has_key { format!("`{}`", long.replace('-', "_")) } else { String::new() };
-    let default = |flag: &FlagText| match flag.default.as_deref() {
-        Some(words) if words.contains(' ') => inline(words),
-        Some(value) => format!("`{value}`"),
-        None if has_key && !flag.label.contains(' ') => "off".to_owned(),
-        None => String::new(),
+/// Checks that a flag follows the rule for variables and keys that [`INTRODUCTION`] states.
+fn check_names(long: &str, flag: &FlagText) {
+    let variable = format!("KV_DEMO_{}", long.replace('-', "_").to_uppercase());
+    assert_eq!(flag.variables.first(), (long != "check").then_some(&variable), "--{long}");
+    assert!(
+        !SELECTORS.contains(&long) || INTRODUCTION.contains(&format!("`--{long}`")),
+        "--{long}"
+    );
+}
+
+/// Formats one entry for a flag, or two if nodes and servers describe the flag differently.
+fn entries(kinds: &[(&str, FlagText)]) -> String {
+    let entry = |start: &str, flag: &FlagText, default: Option<String>| {
+        let default = default.map(|default| format!(" Default: {default}.")).unwrap_or_default();
+        item(flag, &format!("{start}{}{default}", flag.with_plain_choices()))
     };
-    let default = match kinds {
-        [(_, node), (_, server)] if node.default != server.default => {
-            format!("nodes: {}, servers: {}", default(node), default(server))
+    let default = |flag: &FlagText| {
+        flag.default.clone().map(|it| if it.contains(' ') { it } else { format!("`{it}`") })
+    };
+    match kinds {
+        [(_, node), (_, server)]
+            if (&node.description, &node.details, &node.choices)
+                == (&server.description, &server.details, &server.choices) =>
+        {
+            let [ours, theirs] = [node, server].map(|it| default(it).unwrap_or("none".to_owned()));
+            let both =
+                (ours != theirs).then(|| format!("{ours} for nodes, and {theirs} for servers"));
+            entry("", node, both.or(default(node)))
         }
-        _ => default(&kinds[0].1),
-    };
-    let users = if let [(kind, _)] = kinds { kind } else { "both" };
-    format!("| `--{long}` | {variable} | {key} | {default} | {users} |\n")
+        _ => kinds
+            .iter()
+            .map(|(kind, flag)| entry(&format!("({kind}) "), flag, default(flag)))
+            .collect(),
+    }
 }
 
 fn keys_without_flag() -> String {

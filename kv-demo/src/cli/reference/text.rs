@@ -7,7 +7,8 @@ use crate::cli::help::GROUPS;
 /// Heading of the commands that the packaged program lacks.
 pub(super) const LAB_GROUP: &str = "Measure";
 
-/// A part of a command's description.
+/// A part of the description of a command or a flag.
+#[derive(PartialEq, Eq)]
 pub(super) enum Block {
     Paragraph(String),
     /// Lines that must not be wrapped, without their indentation.
@@ -19,8 +20,10 @@ pub(super) enum Block {
 pub(super) struct FlagText {
     /// The flag as it is typed, such as `--bind <IP:PORT>`.
     pub(super) label: String,
-    /// Complete sentences, without the default and the variables.
+    /// The first paragraph in complete sentences, without the default and the variables.
     pub(super) description: String,
+    /// The further paragraphs.
+    pub(super) details: Vec<Block>,
     pub(super) default: Option<String>,
     pub(super) variables: Vec<String>,
     /// The possible values, each with a description that may be empty.
@@ -30,7 +33,9 @@ pub(super) struct FlagText {
 impl FlagText {
     pub(super) fn new(flag: &Arg) -> Self {
         let help = flag.get_long_help().or(flag.get_help()).map(ToString::to_string);
-        let mut help = help.unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ");
+        let unwrap = |part: &str| part.split_whitespace().collect::<Vec<_>>().join(" ");
+        let mut help =
+            help.unwrap_or_default().split("\n\n").map(unwrap).collect::<Vec<_>>().join("\n");
         let variables = take_note(&mut help, "env").unwrap_or_default();
         let own_variable = flag.get_env().map(|name| name.to_str().unwrap());
         let variables = own_variable.into_iter().chain(variables.split_terminator(", "));
@@ -38,7 +43,15 @@ impl FlagText {
         let default = flag.get_default_values().first().filter(|_| takes_value);
         let default = default.map(|value| value.to_str().unwrap().to_owned());
         let default = take_note(&mut help, "default").or(default);
-        let mut description = if help.is_empty() { help } else { sentence(&help) };
+        let mut description = help.lines().next().map(sentence).unwrap_or_default();
+        // clap drops the indentation of doc comments, so only the colon before an example marks that example.
+        let details = help.lines().zip(help.lines().skip(1)).map(|(before, part)| {
+            if before.ends_with(':') {
+                Block::Example(part.to_owned())
+            } else {
+                Block::Paragraph(sentence(part))
+            }
+        });
         for alias in flag.get_visible_aliases().unwrap_or_default() {
             description += &format!(" --{alias} is another name of this flag.");
         }
@@ -51,6 +64,7 @@ impl FlagText {
         Self {
             label: flag.to_string(),
             description,
+            details: details.collect(),
             default,
             variables: variables.map(str::to_owned).collect(),
             choices: choices.filter(|_| takes_value).collect(),
@@ -92,7 +106,7 @@ fn take_note(help: &mut String, name: &str) -> Option<String> {
 }
 
 pub(super) fn sentence(text: &str) -> String {
-    format!("{}.", text.trim_end_matches('.'))
+    if text.ends_with([':', '.']) { text.to_owned() } else { format!("{text}.") }
 }
 
 pub(super) fn about(command: &Command) -> String {
@@ -105,8 +119,7 @@ pub(super) fn description(command: &Command) -> Vec<Block> {
     let text = after.map_or_else(|| text.clone(), |after| format!("{text}\n\n{after}"));
     let block = |part: &str| {
         let (prose, example): (Vec<_>, Vec<_>) = part.lines().partition(|it| !it.starts_with("  "));
-        let prose = prose.join(" ");
-        let prose = if prose.ends_with([':', '.']) { prose } else { sentence(&prose) };
+        let prose = sentence(&prose.join(" "));
         let example: Vec<_> = example.iter().map(|line| &line[2..]).collect();
         let example = (!example.is_empty()).then(|| Block::Example(example.join("\n")));
         (prose != ".").then_some(Block::Paragraph(prose)).into_iter().chain(example)

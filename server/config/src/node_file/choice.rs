@@ -20,8 +20,8 @@ pub enum Mode {
     ThesisMatching,
     /// A fair baseline: sends to random members at each tick and drops duplicates.
     Classic,
-    /// This project's algorithm: forwards along links at once, prunes the links to trees, repairs at ticks
-    /// and drops duplicates.
+    /// This project's algorithm: forwards at once, through a relay in each region, and repairs losses. With listed links,
+    /// it forwards along those links instead, and prunes them to trees.
     Matching,
 }
 

@@ -136,8 +136,8 @@ pub struct NodeFile {
 option_group! {
     /// Settings of a single node, from a command line or a file.
     pub struct NodeOptions {
-        /// Zone of this member, such as a rack. Members prefer gossip links within their zone, which reduces the
-        /// traffic between zones. Without zones, members find their near peers by round-trip time. For mode matching
+        /// Zone of this member, such as a rack. Members form their regions, or choose their links, within their zone where
+        /// they can, which reduces the traffic between zones. Without zones, only round-trip times count. For mode matching
         #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
         pub zone: Option<String>,
     }
