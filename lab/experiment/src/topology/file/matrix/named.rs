@@ -37,16 +37,28 @@ pub(super) fn find(text: &str) -> Option<Result<Grid<'_>, TableError>> {
         return None;
     }
     let lines: Vec<_> = cell::lines(text).collect();
+    // A few lines of a list of neighbours may resemble a table by chance.
+    let is_most_of_file = |table: &NamedTable<'_>| 2 * (table.rows.len() + 1) > lines.len();
     // A title may mention some sites too, so the header is the last line that fits.
     let (titles, mut table) =
         (0..lines.len().min(CAPTION_LINES_MAX + 1)).rev().find_map(|titles| {
             let mut tables =
                 SEPARATORS.into_iter().filter_map(|it| NamedTable::split(&lines[titles..], it));
-            Some((titles, tables.find(NamedTable::is_plausible)?))
+            Some((titles, tables.find(|it| is_most_of_file(it) && it.is_plausible())?))
         })?;
+    if SEPARATORS.into_iter().any(|separator| lists_neighbors(&lines, separator)) {
+        return None;
+    }
     let comments = text.lines().filter(|line| line.starts_with('#')).take(CAPTION_LINES_MAX);
     table.captions.extend(lines[..titles].iter().map(|it| it.1).chain(comments).map(str::to_owned));
     Some(table.into_grid())
+}
+
+/// Returns whether every cell also begins a line, as in lists of neighbours. Cells that look like times are then nodes.
+fn lists_neighbors(lines: &[(usize, &str)], separator: char) -> bool {
+    let rows = || lines.iter().map(|it| cell::split(it.1, separator));
+    let heads: BTreeSet<_> = rows().filter_map(|cells| cells.into_iter().next()).collect();
+    rows().any(|cells| cells.len() > 1) && rows().flatten().all(|it| heads.contains(&it))
 }
 
 impl<'a> NamedTable<'a> {
@@ -152,12 +164,22 @@ impl<'a> NamedTable<'a> {
         if width < 2
             || known.len() < 2
             || times <= 2 * words
+            || times < width.max(rows.len())
             || rows.iter().all(|it| it.1.cells.len() < 2)
         {
             return false;
         }
+        // A list of links has one time in each line. Among tables, only one of two sites has so few.
+        let has_several =
+            |row: &GridRow<'_>| row.cells.iter().filter(|it| cell::is_time(it)).count() > 1;
+        if rows.len() > 2 && !rows.iter().any(|(_, row)| has_several(row)) {
+            return false;
+        }
         // The name of a site among the times shows that the lines are links or neighbours.
-        let is_site = |it: &Cow<'_, str>| cell::is_word(it) && known.contains(&key(it));
+        let columns: BTreeSet<String> = self.columns.iter().map(|name| key(name)).collect();
+        let is_site = |it: &Cow<'_, str>| {
+            cell::is_word(it) && (known.contains(&key(it)) || columns.contains(&key(it)))
+        };
         if rows.iter().flat_map(|it| &it.1.cells).any(is_site) {
             return false;
         }
@@ -170,11 +192,14 @@ impl<'a> NamedTable<'a> {
         }
         let header: Cells<'_> =
             self.captions[..1].iter().chain(&self.columns).map(Into::into).collect();
+        // Between blanks, a name of two words may also be the two ends of a link.
+        let has_ends = list::names_ends(&header)
+            || rows.iter().all(|(name, row)| row.separator == ' ' && name.split(' ').count() == 2);
         let is_wide =
             width >= WIDE && (3..=2 * width).contains(&rows.len()) && times >= 2 * rows.len();
         shared * 2 >= width.min(rows.len())
             || self.similar_row_keys().is_some()
-            || !list::names_ends(&header) && (is_wide || width >= 3 && self.has_diagonal())
+            || !has_ends && (is_wide || width >= 3 && self.has_diagonal())
     }
 
     /// Finds the row of each column if one side has longer names, such as `Europe (Paris) eu-west-3` for `eu-west-3`.
@@ -185,7 +210,9 @@ impl<'a> NamedTable<'a> {
                 rows.iter().filter(|row| row.contains(&column) || column.contains(*row));
             found.next().filter(|_| found.next().is_none()).cloned()
         };
-        self.columns.iter().map(|name| similar(key(name))).collect()
+        let keys: IndexSet<String> =
+            self.columns.iter().map(|name| similar(key(name))).collect::<Option<_>>()?;
+        (keys.len() == self.columns.len()).then(|| keys.into_iter().collect())
     }
 
     /// Returns a key for each column, which equals the key of the same site's row.

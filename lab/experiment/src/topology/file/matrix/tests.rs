@@ -188,6 +188,8 @@ fn lists_that_resemble_a_table_remain_lists() {
     for (text, nodes) in [
         ("a b\na 1\nb 2\n", 4),
         ("h1;1;h3\nh2;3;2;h3;1\nh3;1;2;h1\n1;h3\n2;h3;h2;3;1\n3;h2;2\n", 6),
+        ("src dst delay bw loss mtu vlan\na b 1 2 3 4 5\nb c 1 2 3 4 5\nc d 1 2 3 4 5\n", 4),
+        ("hub a b\na 1 2\nb 1 2\n1\n2\n", 5),
         ("a b c\nb c\nc\n", 3),
         ("1 2 5\n2 3 5\n3 1 5\n", 3),
         ("id,source,target,weight\ne1,1,2,5\ne2,3,2,5\ne3,3,4,1\n", 4),
