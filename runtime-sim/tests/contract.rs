@@ -54,3 +54,43 @@ fn bursts_of_loss_do_not_leave_all_work_to_one_relay() {
         run_trial(seed).unwrap();
     }
 }
+
+/// Few relays are left, so each gets long bursts, which queue in the origin's uplink.
+#[test]
+fn a_healthy_relay_is_not_replaced_because_of_the_origins_own_queue() {
+    for seed in [231, 975] {
+        run_trial(seed).unwrap();
+    }
+}
+
+/// The origin and the lossy member form one region. They must not count as the half of the cluster that makes writers wait.
+#[test]
+fn a_lossy_neighbour_of_the_origin_does_not_delay_the_others() {
+    let seed = 519;
+    assert!(Trial::draw(seed).to_string().contains("Lossy"));
+    run_trial(seed).unwrap();
+}
+
+#[test]
+fn an_origin_with_a_slow_uplink_does_not_let_delegates_overfill_a_narrower_line() {
+    for seed in [462, 830] {
+        assert!(Trial::draw_sites(seed).to_string().contains("links       = 10 Mbit/s"));
+        run_sites(seed).unwrap();
+    }
+}
+
+/// In the first trial, the slow member is its neighbour's only recipient. In the second, the other relays seem lossy.
+#[test]
+fn a_slow_member_in_a_region_of_two_does_not_hold_back_the_origin() {
+    for seed in [115, 583] {
+        assert!(Trial::draw(seed).to_string().contains("SlowDownlink"));
+        run_trial(seed).unwrap();
+    }
+}
+
+#[test]
+fn a_distant_lossy_member_finishes_its_repair() {
+    let seed = 111;
+    assert!(Trial::draw(seed).to_string().contains("Lossy"));
+    run_trial(seed).unwrap();
+}

@@ -446,7 +446,7 @@ fn rate_of(bytes: usize, time: Duration) -> u64 {
     bytes as u64 * 1_000_000 / micros(time).max(1)
 }
 
-fn time_for(bytes: usize, rate: u64) -> Duration {
+pub(super) fn time_for(bytes: usize, rate: u64) -> Duration {
     Duration::from_micros((bytes as u64 * 1_000_000).div_ceil(rate.max(1)))
 }
 

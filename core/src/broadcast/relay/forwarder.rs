@@ -420,7 +420,11 @@ impl Forwarder {
         let mut best: Option<((Fitness, bool), MemberId)> = None;
         let mut choices = 0;
         for member in candidates.take(CANDIDATES) {
-            let rank = (self.fitness(cx, table, member), self.transport.is_blocked(member));
+            let rank = match (self.fitness(cx, table, member), self.transport.is_blocked(member)) {
+                // A piece waits longer behind the full window of a late member than for a retransmission to a lossy one.
+                (Fitness::Strained, true) => (Fitness::Unreliable, true),
+                rank => rank,
+            };
             best = best.filter(|&(other, _)| other <= rank).or(Some((rank, member)));
             choices += usize::from(rank.0 <= Fitness::Strained);
             if rank == (Fitness::Good, false) || choices == CHOICES {

@@ -112,6 +112,12 @@ impl Lanes {
         self.ready_bytes().find_map(|(other, bytes)| (other == line).then_some(bytes))
     }
 
+    /// Returns the only peer for which copies are queued, if there is exactly one and its window is open.
+    pub(super) fn sole_waiting(&self) -> Option<MemberId> {
+        let mut peers = self.groups.iter().flat_map(|group| &group.ready).copied();
+        peers.next().filter(|_| self.blocked == 0 && peers.next().is_none())
+    }
+
     /// Number of blocked lanes.
     pub(super) const fn blocked(&self) -> usize {
         self.blocked

@@ -12,6 +12,7 @@ use core::time::Duration;
 
 use super::bbr::{Bbr, bytes_at};
 use super::lanes::{Lanes, LineId};
+use crate::identity::NodeName;
 use crate::membership::member::MemberId;
 use crate::membership::table::Table;
 use crate::time::Instant;
@@ -24,14 +25,18 @@ const QUEUE_BYTES_MAX: usize = 4 << 20;
 /// Time for which a queue may exceed its limit. A new controller needs that time to discover the rate of a wide line.
 const OVERLOAD_TIME: Duration = Duration::from_secs(1);
 
-/// The least bandwidth that is assumed of a line that was not recently full, in bytes per second: 3 Mbit/s. With a lower
-/// value, an origin with a slow uplink would send its first payloads to each region itself, only to find that out.
-const BANDWIDTH_ASSUMED: u64 = 375_000;
+/// The least bandwidth that is assumed of a line that was not recently full, in bytes per second: 1 Mbit/s.
+///
+/// If the value is too low, an origin with a slow uplink sends to each region itself for a few round trips. If the value
+/// is too high, several delegates overfill the line, which costs seconds and gets members suspected.
+const BANDWIDTH_ASSUMED: u64 = 125_000;
 
 #[derive(Debug)]
 struct Line {
     bbr: Bbr,
     members: usize,
+    /// Whether the origin of the latest piece is among the members. An origin does not wait for its own pieces.
+    leads_to_origin: bool,
     /// The time since which the line's queue has been beyond its limit.
     overloaded_since: Option<Instant>,
 }
@@ -49,7 +54,12 @@ impl Lines {
     pub(super) fn set_regions(&mut self, regions: impl Iterator<Item = (u8, usize)>) {
         let mut old = core::mem::take(&mut self.by_region);
         for (region, members) in regions.filter(|&(_, members)| members > 1) {
-            let new = || Line { bbr: Bbr::new(), members, overloaded_since: None };
+            let new = || Line {
+                bbr: Bbr::new(),
+                members,
+                leads_to_origin: false,
+                overloaded_since: None,
+            };
             self.by_region
                 .insert(region, Line { members, ..old.remove(&region).unwrap_or_else(new) });
         }
@@ -59,6 +69,14 @@ impl Lines {
     pub(super) fn find(&self, table: &Table, member: MemberId) -> Option<LineId> {
         let region = table.get(member).filter(|_| !self.by_region.is_empty())?.place().region;
         self.by_region.contains_key(&region).then_some(region)
+    }
+
+    /// Records the origin of a piece that is queued for a line.
+    pub(super) fn note_origin(&mut self, table: &Table, id: LineId, origin: &NodeName) {
+        let line_of_origin = table.find(origin.as_bytes()).and_then(|it| self.find(table, it));
+        if let Some(line) = self.by_region.get_mut(&id) {
+            line.leads_to_origin = line_of_origin == Some(id);
+        }
     }
 
     pub(super) fn bbr(&self, line: Option<LineId>) -> Option<&Bbr> {
@@ -98,7 +116,7 @@ impl Lines {
         let lines =
             lanes.ready_bytes().filter_map(|(id, bytes)| Some((self.by_region.get(&id?)?, bytes)));
         let full = lines.filter(|(line, bytes)| *bytes > bytes_at(line.bbr.rate(), time));
-        full.map(|(line, _)| line.members).sum()
+        full.map(|(line, _)| line.members - usize::from(line.leads_to_origin)).sum()
     }
 
     /// Runs the work of a gossip tick. Returns the lines whose queues have been too long for a while.

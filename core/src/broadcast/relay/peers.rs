@@ -257,6 +257,10 @@ impl WindowUse {
 pub(super) struct AckSample {
     pub(super) window_use: WindowUse,
     pub(super) excess: Duration,
+    /// The time that this node's own uplink needs for the bytes that were ahead of the datagram at the same peer.
+    pub(super) uplink_wait: Duration,
+    /// Whether the peer has requested the datagram's pieces, and no pushes wait for that peer.
+    pub(super) is_repair: bool,
 }
 
 /// The members to which this node has recently sent broadcast data.
@@ -460,8 +464,10 @@ impl Peers {
         }
         let peer = self.entry(now, member);
         peer.loss -= peer.loss / ack.window_use.loss_weight();
+        // A burst for one peer also queues in this node's uplink. If the peer were blamed for that wait, its copies would
+        // be sent again to another relay, which would lengthen the queue and get the next blame.
+        let late = late_beyond(usual).max(ack.uplink_wait + MARGIN);
         // A single late ack may be jitter. If the peer's acks are late on average too, its downlink has a queue.
-        let late = late_beyond(usual);
         if ack.excess <= late || peer.excess.mean <= late / 2 {
             peer.late_run = None;
         } else if !peer.detect_longer_route(ack.excess, ahead) {
@@ -471,7 +477,8 @@ impl Peers {
         // A window that is not in use says nothing about the path, and must not grow (RFC 9002, 7.8).
         if peer.window < (ahead * 2).max(BUFFER_SHARE / 2) {
             // The window of a lossy peer stays small, so that the relays skip that peer before an origin has to wait for it.
-            let growth = if peer.loss < HEAVY_LOSS { charge } else { charge / 4 };
+            // Its repair holds up no other member, and would take minutes with one datagram in each round trip.
+            let growth = if peer.loss < HEAVY_LOSS || ack.is_repair { charge } else { charge / 4 };
             let on_path = bytes_at(rate, peer.base_rtt.unwrap_or_default() + usual);
             peer.window = (peer.window + growth).min(BUFFER_SHARE + on_path);
         }
@@ -629,13 +636,36 @@ mod tests {
         let mut peers = Peers::default();
         let mut acknowledge = |peer, excess| {
             let excess = peers.measure(NOW, &table, peer, MS + excess).unwrap_or_default();
-            let sample = AckSample { window_use: datagram(0), excess };
+            let sample = AckSample {
+                window_use: datagram(0),
+                excess,
+                uplink_wait: Duration::ZERO,
+                is_repair: false,
+            };
             peers.on_delivery(NOW, peer, sample, 0);
         };
         acknowledge(healthy, Duration::ZERO);
         (0..100).for_each(|index| acknowledge(slow, 10 * MS * index));
         assert!(peers.timeout(&table, healthy) < 3 * MARGIN);
         assert_eq!(peers.fitness(NOW, &table, slow), Fitness::Strained);
+    }
+
+    #[test]
+    fn a_peer_is_blamed_only_for_a_queue_that_our_own_uplink_does_not_explain() {
+        let (table, [peer, other]) = members();
+        let verdicts = [1, 4].map(|slowness| {
+            let mut peers = Peers::default();
+            peers.on_answer(NOW, other);
+            for uplink_wait in (0..30).map(|index| 5 * MS * index) {
+                let rtt = MS + uplink_wait * slowness;
+                let excess = peers.measure(NOW, &table, peer, rtt).unwrap_or_default();
+                let sample =
+                    AckSample { window_use: datagram(0), excess, uplink_wait, is_repair: false };
+                peers.on_delivery(NOW, peer, sample, 0);
+            }
+            peers.fitness(NOW, &table, peer)
+        });
+        assert_eq!(verdicts, [Fitness::Good, Fitness::Strained]);
     }
 
     #[test]
@@ -672,7 +702,12 @@ mod tests {
         for (peer, ms) in [(far, 1)].into_iter().chain(samples) {
             let excess = peers.measure(NOW, &table, peer, ms * MS).unwrap_or_default();
             let window_use = WindowUse { ahead: 0, ..datagram(0) };
-            peers.on_delivery(NOW, peer, AckSample { window_use, excess }, 0);
+            peers.on_delivery(
+                NOW,
+                peer,
+                AckSample { window_use, excess, uplink_wait: Duration::ZERO, is_repair: false },
+                0,
+            );
         }
         (peers.base_rtt(&table, far), peers.window(far))
     }

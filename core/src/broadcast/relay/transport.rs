@@ -19,7 +19,7 @@ use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::bbr::{Bbr, Departure, bytes_at};
+use super::bbr::{Bbr, Departure, bytes_at, time_for};
 use super::copies::{Copies, CopyState, OutgoingCopy, SentDatagram};
 use super::duties::{DutyId, Task};
 use super::fragment::DATAGRAM_OVERHEAD;
@@ -150,8 +150,19 @@ impl Transport {
     /// Returns whether the pushes for at least half of the members would wait longer than `time`, be it for the uplink or
     /// for their lines. A queue for fewer members is no congestion, because the origin must not slow down for them.
     pub(super) fn is_congested_beyond(&self, time: Duration, table: &Table) -> bool {
-        self.has_queue_beyond(time)
+        self.has_queue_beyond(time) && self.sole_recipient().is_none()
             || self.lines.members_waiting_beyond(time, &self.lanes) * 2 >= table.live()
+    }
+
+    /// Returns the member for which this node relays, if the whole send queue serves only that member.
+    ///
+    /// This is usual in a region of two. The uplink's controller then measures that member's downlink, so a queue shows
+    /// that one member is slow, and must not slow the origin down.
+    fn sole_recipient(&self) -> Option<MemberId> {
+        let peer = self.lanes.sole_waiting()?;
+        let lane = self.lanes.get(peer).filter(|lane| lane.line().is_none())?;
+        let task = &self.copies.get(*lane.pushes.back()?)?.task;
+        (!task.fragment.is_own && !task.has_other_relays).then_some(peer)
     }
 
     /// Bytes of the pushes in the longest queue for a line.
@@ -186,7 +197,11 @@ impl Transport {
 
     /// Queues a copy for a member.
     pub(super) fn send(&mut self, now: Instant, table: &Table, to: MemberId, task: Task) {
-        self.lanes.set_line(to, self.lines.find(table, to));
+        let line = self.lines.find(table, to);
+        self.lanes.set_line(to, line);
+        if let Some(line) = line {
+            self.lines.note_origin(table, line, &task.fragment.origin);
+        }
         let number = self.next_ticket;
         self.next_ticket = number.wrapping_add(1);
         self.enqueue(OutgoingCopy {
@@ -390,7 +405,10 @@ impl Transport {
             self.uplink.on_ack(now, datagram.burst, excess);
             self.uplink.watch_queue(now, excess, self.bbr.bandwidth());
         }
-        let sample = AckSample { window_use: datagram.window_use, excess };
+        let uplink_wait = time_for(datagram.window_use.ahead, self.capacity());
+        let is_repair =
+            copy.task.fragment.is_requested && self.lanes.entry(copy.to).pushes.is_empty();
+        let sample = AckSample { window_use: datagram.window_use, excess, uplink_wait, is_repair };
         self.peers.on_delivery(now, copy.to, sample, self.bbr.rate());
     }
 
@@ -491,7 +509,7 @@ impl Transport {
             let then = now.before(LONG_WAIT + self.peers.usual_rtt(table, peer) * 4);
             let mut queued = lane.pushes.iter().filter_map(|&number| self.copies.get(number));
             // Behind a full line, a copy has waited for that line, whatever the peer's window is now.
-            lane.is_blocked()
+            (lane.is_blocked() || self.sole_recipient() == Some(peer))
                 && !self.lines.bbr(lane.line()).is_some_and(Bbr::is_full)
                 && queued
                     .find(|copy| copy.delegations == 0)
