@@ -49,6 +49,8 @@ step_lab() {
     test -s "$OUT/lab-compare/comparison.json"
     cargo run --locked -p kv-lab -- experiment --quick --out "$OUT/lab-quick"
     test -s "$OUT/lab-quick/results.json"
+    cargo run --locked -p kv-lab -- experiment --suite thesis --out "$OUT/lab-suite"
+    test -s "$OUT/lab-suite/report.html"
 }
 
 # The optimised program runs the experiment, and in virtual time gives the same bytes as the debug build.
@@ -183,9 +185,16 @@ use_git_dependencies() {
     for example in two_nodes two_members; do
         cargo run --manifest-path "$program/Cargo.toml" --bin $example
     done
-    cargo run --locked --manifest-path runtime-tokio/examples/quic/Cargo.toml
     cargo install --git "$url" --locked --debug --root "$OUT/installed" rumormill-sim
     "$OUT/installed/bin/rumormill-sim" run --seed 1 >/dev/null
+}
+
+# The example on QUIC passes clippy, runs, and refuses peers without the cluster's certificate.
+step_quic() {
+    local example=(--locked --manifest-path runtime-tokio/examples/quic/Cargo.toml)
+    check cargo clippy "${example[@]}" --all-targets -- -D warnings
+    check cargo run "${example[@]}"
+    check cargo test "${example[@]}"
 }
 
 # The image works and is joined by a host name, and the files beside it fit the program.

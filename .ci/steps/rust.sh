@@ -42,6 +42,7 @@ step_runtimes() {
     for example in watch_tokio watch_threads watch_mio; do
         "$DEBUG_DIR/examples/$example" ada localhost:0 </dev/null >/dev/null
     done
+    check tests/own_loop.py "$DEBUG_DIR/examples/own_loop"
     check runtime-tokio/tests/service.sh "$DEBUG_DIR/examples/service"
 }
 
@@ -79,6 +80,7 @@ step_experiment() {
     "$DEBUG_DIR/kv-lab" experiment --quick --out "$OUT/quick"
     test -s "$OUT/quick/results.json"
     "$DEBUG_DIR/kv-demo" report "$OUT/quick" >/dev/null
+    check tests/recount.py "$DEBUG_DIR/kv-demo" --count "$(if is_whole; then echo 200; else echo 20; fi)"
 }
 
 # The swarms begin above the seeds that Cargo's tests run.

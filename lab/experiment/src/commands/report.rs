@@ -124,7 +124,7 @@ fn print_original(runs: &[original::MessageFigures], format: OutputFormat) -> Ou
     match format {
         OutputFormat::Json => writeln!(out, "{}", serde_json::to_string_pretty(runs)?)?,
         OutputFormat::Table => {
-            write!(out, "{}", original::messages_to_table(runs, table::width()))?
+            write!(out, "{}", original::messages_to_table(runs, table::width()))?;
         }
     }
     Ok(())
