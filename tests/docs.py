@@ -42,7 +42,7 @@ SIM_WALKS = {"simulations", "benchmarks"}
 
 # Page or section, pattern for its commands, and the file that runs them, perhaps with smaller numbers.
 ELSEWHERE = [
-    ("README.md", r"^cargo (test --workspace|quick|run --locked -p kv-lab -- experiment|install cargo-fuzz)|^mkdir -p fuzz/", ".ci/run"),
+    ("README.md", r"^cargo (test --workspace|run --locked -p kv-lab -- experiment|install cargo-fuzz)|^mkdir -p fuzz/", ".ci/run"),
     ("README.md#link-the-core-into-a-runtime", r"^cargo |^cp ", "tests/rust_tutorial.py"),
     ("docs/tutorials/rust.md", r"", "tests/rust_tutorial.py"),
     ("docs/README.md", r"^mdbook build", "tests/book.py"),
@@ -548,10 +548,21 @@ def experiments(m):
 
 
 @walk
+def own_cluster(m):
+    folder, node, put, report = section("how-to/experiment.md#measure-your-own-cluster")
+    m.run("kv-demo topology bus --nodes 2 > cube.toml")
+    m.type([folder, node], replace={" &$": ""})
+    m.type([node], replace={" &$": "", "Node1": "Node2"})
+    wait_until(lambda: "2 live" in m.run("kv-demo members"), "both nodes have joined")
+    m.type([put, report], shows={"report": "2 of 2"})
+
+
+@walk
 def comparisons(m):
-    """The README's sample must have the headings and the rows that the program prints. Its figures are not compared."""
-    words = re.findall(r"[a-zB]+", read_sample("README.md", "kv-lab -- compare"))
-    table = r"[^a-zB]+".join(words)
+    """The guide's sample must have the headings and the rows that the program prints. Its figures are not compared."""
+    sample = read_sample("docs/how-to/experiment.md", "kv-demo compare --runtime sim")
+    assert set(read_sample("README.md", "kv-lab -- compare").splitlines()) <= set(sample.splitlines()), "the README has other rows than the guide"
+    table = r"[^a-zB]+".join(re.findall(r"[a-zB]+", sample))
     commands = [it for it in COMMANDS if re.match(r"kv-demo compare|cargo run .* -- compare", it.text)]
     small = {"^cargo run .* --": "kv-demo", r"--nodes \d+": "--nodes 16", "compare$": "compare --nodes 4", "$": " --repeat 2 --broadcasts 1"}
     for command in commands:

@@ -45,6 +45,8 @@ step_debian() {
 # The README's commands for the lab work in a directory of their own, without the features that the workspace turns on.
 step_lab() {
     export CARGO_TARGET_DIR=$CARGO_TARGET_DIR/lab
+    cargo run --locked -p kv-lab -- compare --runtime sim --out "$OUT/lab-readme"
+    check cmp "$OUT/lab-readme/comparison.svg" docs/drawings/comparison.svg
     cargo run --locked -p kv-lab -- compare --repeat 2 --broadcasts 2 --out "$OUT/lab-compare"
     test -s "$OUT/lab-compare/comparison.json"
     cargo run --locked -p kv-lab -- experiment --quick --out "$OUT/lab-quick"
