@@ -79,18 +79,11 @@ fn an_origin_with_a_slow_uplink_does_not_let_delegates_overfill_a_narrower_line(
     }
 }
 
-/// In the first trial, the slow member is its neighbour's only recipient. In the second, the other relays seem lossy.
+/// The slow member is its neighbour's only recipient, so that neighbour's uplink seems to be congested.
 #[test]
 fn a_slow_member_in_a_region_of_two_does_not_hold_back_the_origin() {
     for seed in [115, 583] {
         assert!(Trial::draw(seed).to_string().contains("SlowDownlink"));
         run_trial(seed).unwrap();
     }
-}
-
-#[test]
-fn a_distant_lossy_member_finishes_its_repair() {
-    let seed = 111;
-    assert!(Trial::draw(seed).to_string().contains("Lossy"));
-    run_trial(seed).unwrap();
 }

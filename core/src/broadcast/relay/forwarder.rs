@@ -40,7 +40,7 @@ const FANOUT_MAX_SCATTERED: usize = 48;
 /// Budget in bytes for a relay's copies of one piece. The relay must also be able to send them within `FANOUT_TIME`.
 ///
 /// Small pieces therefore get wide, shallow trees, because an extra hop delays them more than an extra copy does. Large
-/// pieces and slow relays get narrow trees. A payload of 64 bytes gets 16 parts, and a payload of 1 kB gets 5.
+/// pieces and slow relays get narrow trees.
 const FANOUT_BYTES: usize = 6_000;
 const FANOUT_TIME: Duration = Duration::from_millis(16);
 
@@ -420,11 +420,7 @@ impl Forwarder {
         let mut best: Option<((Fitness, bool), MemberId)> = None;
         let mut choices = 0;
         for member in candidates.take(CANDIDATES) {
-            let rank = match (self.fitness(cx, table, member), self.transport.is_blocked(member)) {
-                // A piece waits longer behind the full window of a late member than for a retransmission to a lossy one.
-                (Fitness::Strained, true) => (Fitness::Unreliable, true),
-                rank => rank,
-            };
+            let rank = (self.fitness(cx, table, member), self.transport.is_blocked(member));
             best = best.filter(|&(other, _)| other <= rank).or(Some((rank, member)));
             choices += usize::from(rank.0 <= Fitness::Strained);
             if rank == (Fitness::Good, false) || choices == CHOICES {

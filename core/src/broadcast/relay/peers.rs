@@ -41,6 +41,10 @@ const PERIOD: Duration = Duration::from_secs(10);
 /// The default buffer on Linux is about 208 kB. A peer's window starts at half of this.
 const BUFFER_SHARE: usize = 128 << 10;
 
+/// Number of datagrams below which late acks do not shrink a peer's window (`BBR.MinPipeCwnd`). With a closed window, a
+/// healthy peer would be skipped before its acks could show that the delay has passed.
+const LATE_WINDOW_DATAGRAMS: usize = 4;
+
 /// The loss rate, in 65 536ths, from which a path is more than unreliable: an eighth.
 const HEAVY_LOSS: u32 = 1 << 13;
 
@@ -259,8 +263,6 @@ pub(super) struct AckSample {
     pub(super) excess: Duration,
     /// The time that this node's own uplink needs for the bytes that were ahead of the datagram at the same peer.
     pub(super) uplink_wait: Duration,
-    /// Whether the peer has requested the datagram's pieces, and no pushes wait for that peer.
-    pub(super) is_repair: bool,
 }
 
 /// The members to which this node has recently sent broadcast data.
@@ -471,14 +473,14 @@ impl Peers {
         if ack.excess <= late || peer.excess.mean <= late / 2 {
             peer.late_run = None;
         } else if !peer.detect_longer_route(ack.excess, ahead) {
-            peer.window = (peer.window.min(ahead + charge)).saturating_sub(charge / 2).max(1);
+            let least = peer.window.min(LATE_WINDOW_DATAGRAMS * charge);
+            peer.window = (peer.window.min(ahead + charge)).saturating_sub(charge / 2).max(least);
             return self.mark_strained(now, member);
         }
         // A window that is not in use says nothing about the path, and must not grow (RFC 9002, 7.8).
         if peer.window < (ahead * 2).max(BUFFER_SHARE / 2) {
             // The window of a lossy peer stays small, so that the relays skip that peer before an origin has to wait for it.
-            // Its repair holds up no other member, and would take minutes with one datagram in each round trip.
-            let growth = if peer.loss < HEAVY_LOSS || ack.is_repair { charge } else { charge / 4 };
+            let growth = if peer.loss < HEAVY_LOSS { charge } else { charge / 4 };
             let on_path = bytes_at(rate, peer.base_rtt.unwrap_or_default() + usual);
             peer.window = (peer.window + growth).min(BUFFER_SHARE + on_path);
         }
@@ -636,12 +638,7 @@ mod tests {
         let mut peers = Peers::default();
         let mut acknowledge = |peer, excess| {
             let excess = peers.measure(NOW, &table, peer, MS + excess).unwrap_or_default();
-            let sample = AckSample {
-                window_use: datagram(0),
-                excess,
-                uplink_wait: Duration::ZERO,
-                is_repair: false,
-            };
+            let sample = AckSample { window_use: datagram(0), excess, uplink_wait: Duration::ZERO };
             peers.on_delivery(NOW, peer, sample, 0);
         };
         acknowledge(healthy, Duration::ZERO);
@@ -659,8 +656,7 @@ mod tests {
             for uplink_wait in (0..30).map(|index| 5 * MS * index) {
                 let rtt = MS + uplink_wait * slowness;
                 let excess = peers.measure(NOW, &table, peer, rtt).unwrap_or_default();
-                let sample =
-                    AckSample { window_use: datagram(0), excess, uplink_wait, is_repair: false };
+                let sample = AckSample { window_use: datagram(0), excess, uplink_wait };
                 peers.on_delivery(NOW, peer, sample, 0);
             }
             peers.fitness(NOW, &table, peer)
@@ -705,7 +701,7 @@ mod tests {
             peers.on_delivery(
                 NOW,
                 peer,
-                AckSample { window_use, excess, uplink_wait: Duration::ZERO, is_repair: false },
+                AckSample { window_use, excess, uplink_wait: Duration::ZERO },
                 0,
             );
         }

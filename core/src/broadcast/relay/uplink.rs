@@ -87,6 +87,14 @@ impl Uplink {
         }
     }
 
+    /// Records the `excess` of an ack from beyond a line. A late ack may have waited for that line, but a prompt ack proves
+    /// that the uplink has no standing queue.
+    pub(super) fn rule_out_queue(&mut self, excess: Duration) {
+        if excess <= QUEUE_MIN {
+            self.late_acks = None;
+        }
+    }
+
     /// The delivery rate in bytes per second at which the uplink has recently had a standing queue.
     pub(super) fn ceiling(&self) -> Option<u64> {
         self.ceiling.map(|(rate, _)| rate)
@@ -161,6 +169,19 @@ mod tests {
         assert_eq!(ceiling_after(&[0, 60, 120], 1), Some(7));
         assert_eq!(ceiling_after(&[0, 60, 120], 60), None, "the queue has drained");
         assert_eq!(ceiling_after(&[0, 0, 0, 500], 1), None, "two stalls are no queue");
+    }
+
+    #[test]
+    fn a_prompt_ack_from_beyond_a_line_shows_that_only_the_neighbour_is_late() {
+        let ceilings = [QUEUE_MIN, 2 * QUEUE_MIN].map(|beyond_line| {
+            let mut uplink = Uplink::default();
+            for ms in [0, 60, 120] {
+                uplink.watch_queue(Instant::from_micros(ms * 1_000), 2 * QUEUE_MIN, 7);
+                uplink.rule_out_queue(beyond_line);
+            }
+            uplink.ceiling()
+        });
+        assert_eq!(ceilings, [None, Some(7)]);
     }
 
     #[test]
