@@ -712,7 +712,7 @@ mod tests {
     fn a_steady_delay_is_a_longer_route_and_a_changing_one_is_a_queue() {
         assert_eq!(acknowledge_lone([300; 12]), (Some(300 * MS), BUFFER_SHARE / 2));
         let changing = core::array::from_fn(|index| [300, 600, 450][index % 3]);
-        assert_eq!(acknowledge_lone(changing), (Some(MS), 1));
+        assert_eq!(acknowledge_lone(changing), (Some(MS), LATE_WINDOW_DATAGRAMS * 2_000));
     }
 
     #[test]
