@@ -15,6 +15,7 @@ import re
 import shutil
 from collections import Counter
 from dataclasses import dataclass
+from itertools import pairwise
 from pathlib import Path
 from statistics import mean, median, stdev
 
@@ -240,14 +241,36 @@ def check_sentence(mode: str, messages: list[Message], flags: Flags, text: str) 
     expect_printed(found["copies"], copies, f"copies of {mode} in the window", is_whole=True)
 
 
+def confidence_interval(values: list[float]) -> float:
+    return STUDENT[len(values)] * stdev(values) / math.sqrt(len(values))
+
+
+def require_verdicts(runs: list[Run], name: str, printed: set[tuple[str, str]]) -> None:
+    """Each mode that is clearly faster than the next one in the ranking must be called so."""
+    times, reach = {}, {}
+    # Modes with equal times keep the order in which the summary lists them.
+    for mode in reversed(MODES):
+        own = [it for it in runs if it.mode == mode]
+        if by_repeat := {it.repeat: time for it in own if (time := average(it.messages, name)) is not None}:
+            times[mode] = by_repeat
+            reach[mode] = average([message for it in own for message in it.messages], "reliability")
+    for a, b in pairwise(sorted(times, key=lambda mode: mean(times[mode].values()))):
+        gains = [times[b][repeat] - time for repeat, time in times[a].items() if repeat in times[b]]
+        is_comparable = len(gains) > 1 and abs(reach[a] - reach[b]) < 0.01
+        if is_comparable and abs(mean(gains)) > confidence_interval(gains) + 1e-6:
+            fast, slow = (a, b) if mean(gains) > 0 else (b, a)
+            expect((fast, slow) in printed, f"the summary should say that {fast} is faster than {slow}")
+
+
 def check_verdicts(runs: list[Run], flags: Flags, text: str) -> int:
     """Recomputes each difference that the summary calls real, and returns their number."""
     name = "t_full_ms" if "--churn" in flags else "convergence_ms"
     verdicts = re.findall(rf"(\S+) is faster than (\S+) by ({NUMBER}) ± ({NUMBER}) ms", text)
+    require_verdicts(runs, name, {verdict[:2] for verdict in verdicts})
     for fast, slow, size, interval in verdicts:
         times = [[average(it.messages, name) for it in runs if it.mode == mode] for mode in (fast, slow)]
         gains = [b - a for a, b in zip(*times, strict=True) if None not in (a, b)]
-        true_interval = STUDENT[len(gains)] * stdev(gains) / math.sqrt(len(gains))
+        true_interval = confidence_interval(gains)
         expect_printed(size, mean(gains), f"gain of {fast}")
         expect_printed(interval, true_interval, f"interval of {fast}")
         expect(mean(gains) > true_interval, f"the gain of {fast} over {slow} is not shown")
@@ -294,7 +317,9 @@ def check_findings(runs: list[Run], flags: Flags, findings: str) -> None:
 
 def check_other_outputs(program: str, out: Path, findings: list[str], stdout: str) -> None:
     """The terminal and the page show the findings first, and `report` needs no traces to repeat the summary."""
-    for output in (" ".join(stdout.split()), html.unescape((out / "report.html").read_text())):
+    page = (out / "report.html").read_text()
+    expect("`" not in page.split('id="summary"')[1].split("A replay of the runs")[0], "the page shows backticks")
+    for output in (" ".join(stdout.split()), html.unescape(re.sub("</?code>", "`", page))):
         top = output.split("How fast is each mode?")[0]
         expect(all(finding in top for finding in findings), "a finding does not stand before the verdicts")
     for trace in list(out.glob("runs/*-0/Node*.log")):

@@ -123,3 +123,21 @@ fn bad_flags_are_refused_with_their_fix_and_leave_no_folder() {
     assert!(String::from_utf8_lossy(&output.stderr).contains("no delay for the link from b to c"));
     assert!(!dir.path().join("out").exists());
 }
+
+#[test]
+fn the_output_says_when_a_flag_replaces_the_delays_of_a_file() {
+    let dir = Dir::new("compare-replaced");
+    dir.file("timed.txt", "a b 5ms\nb c 7ms\n");
+    dir.file("bare.txt", "a b\nb c\n");
+    for (flags, is_replaced) in [
+        ("timed.txt --link-delay 3ms", true),
+        ("timed.txt", false),
+        ("bare.txt --link-delay 3ms", false),
+    ] {
+        let flags = format!("--runtime sim --repeat 2 --broadcasts 1 --topology file:{flags}");
+        let output = command(&dir, &flags).output().unwrap();
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{said}");
+        assert_eq!(said.contains("--link-delay replaces the delays"), is_replaced, "{said}");
+    }
+}

@@ -182,3 +182,11 @@ fn the_summary_names_whom_and_when_each_mode_forwards() {
         assert!(text.contains(varied) && text.contains("`kv-demo compare`"), "{text}");
     }
 }
+
+#[test]
+fn the_help_allows_names_in_a_table_of_round_trips() {
+    let output = binary().args(["experiment", "--help"]).output().unwrap();
+    let help = String::from_utf8(output.stdout).unwrap();
+    let help = help.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(help.contains("may name the hosts") && !help.contains("without names"), "{help}");
+}

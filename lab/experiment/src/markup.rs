@@ -18,3 +18,28 @@ pub(crate) fn escaped(text: &str) -> String {
     }
     safe
 }
+
+/// Escapes sentences that the terminal prints too, and shows the text between two backticks as code.
+pub(crate) fn with_code(mut text: &str) -> String {
+    let mut html = String::new();
+    while let Some((before, rest)) = text.split_once('`')
+        && let Some((code, after)) = rest.split_once('`')
+    {
+        html += &format!("{}<code>{}</code>", escaped(before), escaped(code));
+        text = after;
+    }
+    html + &escaped(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paired_backticks_become_code_and_all_text_stays_escaped() {
+        assert_eq!(
+            with_code("& `<a>` or `b` `<"),
+            "&amp; <code>&lt;a&gt;</code> or <code>b</code> `&lt;"
+        );
+    }
+}

@@ -152,6 +152,14 @@ impl CompareArgs {
             (Source::File(path), None) => self.files.read(path, Delay::File)?,
             (source, _) => self.files.graph(source, None, Some(nodes), self.seed)?,
         };
+        if let (Source::File(path), Some(ms)) = (&self.topology, self.link_delay)
+            && graph.edges().into_iter().any(|(a, b)| graph.delay(a, b).is_some())
+        {
+            tell(format!(
+                "--link-delay replaces the delays or weights in {} with {ms} ms: leave the flag out to use them",
+                path.display()
+            ));
+        }
         let failure = match (&self.fail_node, &self.fail_link) {
             (Some(node), _) => Some(Failure::Node(find_node(&graph, node)?)),
             (_, Some((a, b))) => Some(Failure::Link(find_node(&graph, a)?, find_node(&graph, b)?)),

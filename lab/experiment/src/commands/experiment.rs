@@ -105,9 +105,10 @@ pub struct ExperimentArgs {
     /// each link). Processes delay their datagrams accordingly [default: none, with --suite thesis]
     #[arg(long, value_name = "DELAY")]
     delay: Option<Delay>,
-    /// Take the latencies from a square matrix of round trips in milliseconds: a line for each host, without
-    /// names, with blanks, commas or semicolons between the numbers. The first node is on the first host, and
-    /// so on in turn. Where a value is missing (- or negative), that of the opposite direction counts
+    /// Take the latencies from a table of round trips, by default in milliseconds: a line for each host, with
+    /// blanks, commas, semicolons or bars between the cells. The first row and column may name the hosts. The
+    /// first node is on the first host, and so on in turn. Where a value is missing (empty, - or
+    /// negative), that of the opposite direction counts
     #[arg(long, value_name = "FILE", conflicts_with = "delay")]
     round_trips: Option<PathBuf>,
     /// Virtual time only: bandwidth at which each node sends, and at which it receives, such as 10Mbit. A

@@ -2,7 +2,7 @@
 
 use kv_config::table::{Column, Sheet};
 
-use crate::markup::escaped;
+use crate::markup::{escaped, with_code};
 use crate::report::table::{notes, sheets};
 use crate::report::{ExtraResults, Results, Section, sections};
 
@@ -10,7 +10,7 @@ use crate::report::{ExtraResults, Results, Section, sections};
 pub(super) fn tables(results: &Results, extra: &ExtraResults) -> String {
     let sections = sections(results);
     let tables: String = sheets(&sections).iter().map(|sheet| table(sheet, &sections)).collect();
-    let paragraph = |note: &String| format!("<p>{}</p>\n", escaped(note.trim_end()));
+    let paragraph = |note: &String| format!("<p>{}</p>\n", with_code(note.trim_end()));
     let notes: String = notes(results, extra).iter().map(paragraph).collect();
     format!(
         "<p class=\"notes\">Wide tables scroll sideways.</p>\n{tables}<div class=\"notes\">\n{notes}</div>\n"

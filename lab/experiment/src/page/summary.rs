@@ -1,6 +1,6 @@
 //! Part of an experiment's page above the runs: the results in sentences, as the terminal prints them.
 
-use crate::markup::escaped;
+use crate::markup::{escaped, with_code};
 use crate::report::table::{answers, remarks};
 use crate::report::{Answer, ExtraResults, Results};
 
@@ -15,7 +15,7 @@ const STYLE: &str = "\
 
 pub(super) fn render(results: &Results, extra: &ExtraResults) -> String {
     let cards: String = answers(results, extra).iter().map(card).collect();
-    let paragraph = |remark: &String| format!("<p>{}</p>\n", escaped(remark));
+    let paragraph = |remark: &String| format!("<p>{}</p>\n", with_code(remark));
     let remarks: String = remarks(results, extra).iter().map(paragraph).collect();
     format!(
         "\n<style>\n{STYLE}\n</style>\n<section id=\"summary\">\n<h1>Results of the experiment</h1>\n\
@@ -24,7 +24,7 @@ pub(super) fn render(results: &Results, extra: &ExtraResults) -> String {
 }
 
 fn card(answer: &Answer) -> String {
-    let item = |sentence: &String| format!("<li>{}</li>\n", escaped(sentence));
+    let item = |sentence: &String| format!("<li>{}</li>\n", with_code(sentence));
     let items: String = answer.sentences.iter().map(item).collect();
     format!("<section>\n<h2>{}</h2>\n<ul>\n{items}</ul>\n</section>\n", escaped(&answer.heading))
 }

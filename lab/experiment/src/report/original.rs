@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use crate::metrics::{self, MetricsError, Overlay, Run, RunFigures, Runtime, Scene};
 use crate::topology::{Topology, dim_of};
-use crate::trace::{self, Event, RumorTag, Trace, TraceError, TraceFormat};
+use crate::trace::{self, Event, RumorTag, Trace, TraceError, TraceFormat, Why};
 
 /// Time after the creation of a message in which receipts count, in milliseconds. Logs continue for as long as their
 /// nodes ran.
@@ -23,6 +23,8 @@ const HORIZON_MS: u64 = 3_600_000;
 const INTERVAL_MS: u64 = 500;
 /// Smallest clock skew that is reported, in nanoseconds. Times are printed with this precision.
 const SKEW_MIN_NS: u64 = 100_000;
+/// Nanoseconds per millisecond.
+const NS_PER_MS: u64 = 1_000_000;
 
 /// Results of one message.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -117,17 +119,26 @@ fn measure(
     let warnings = check_logs(&traces, &created);
     traces.iter_mut().for_each(|trace| assign_copies(trace, &created));
     let scene = Scene { messages, ..Scene::default() };
+    let mut in_order: Vec<_> = created.into_iter().collect();
+    in_order.sort_by_key(|&(_, t)| t);
     let figures = metrics::measure_all(&run(traces.len(), window_ms), &scene, &traces)?;
     let message = |figures: RunFigures| {
         let run = OriginalRun::of(dir, traces.len(), &figures);
         let piggybacked = figures.piggybacked_copies.filter(|_| has_all_copies);
         let copies_in_window =
             piggybacked.map(|copies| copies.saturating_add(run.packets_in_window));
+        let creation = in_order.get(figures.delivery.message as usize);
+        let early_end = creation.and_then(|&it| check_end(&traces, it, run.window_ms));
         MessageFigures {
             copies_in_window,
             datagrams_in_window: figures.datagrams_in_window.filter(|_| has_datagrams),
             bytes_in_window: figures.bytes_in_window.filter(|_| has_datagrams),
-            warnings: warnings.iter().cloned().chain(run.check(copies_in_window)).collect(),
+            warnings: warnings
+                .iter()
+                .cloned()
+                .chain(run.check(copies_in_window))
+                .chain(early_end)
+                .collect(),
             run,
         }
     };
@@ -182,6 +193,45 @@ fn check_logs(traces: &[Trace], created: &BTreeMap<RumorTag, u64>) -> Vec<String
         warnings.push(warning.to_owned());
     }
     warnings
+}
+
+/// Returns a warning if the traces end within the window of a message, given by its id and its time of creation.
+fn check_end(traces: &[Trace], (id, created): (RumorTag, u64), window_ms: u64) -> Option<String> {
+    let times = traces.iter().flat_map(|trace| &trace.events).filter_map(|event| match event {
+        Event::Send { t, .. } | Event::Recv { t, .. } | Event::End { t, .. } => Some(*t),
+        _ => None,
+    });
+    let covered_ms = times.max()?.saturating_sub(created) / NS_PER_MS;
+    let has_end = |trace: &Trace| matches!(trace.events.last(), Some(Event::End { .. }));
+    // A node that was started by hand does not record its end, and most modes fall silent by themselves. Silence
+    // therefore shows the end only among nodes that forward duplicates, because those never stop sending.
+    let pause_ms = match traces.iter().all(has_end) {
+        true => 0,
+        false => traces.iter().filter_map(|trace| pause_of_endless_sender(trace, id)).max()?,
+    };
+    (covered_ms + pause_ms < window_ms).then(|| {
+        format!(
+            "the traces cover only {:.1} s of a window of {} s: let the nodes run longer, or give a shorter --window",
+            covered_ms as f64 / 1e3,
+            window_ms as f64 / 1e3
+        )
+    })
+}
+
+/// Returns the longest pause between a node's ticks with a message, in milliseconds. `None` unless the node forwards
+/// duplicates, which shows in a datagram with several copies of the message.
+fn pause_of_endless_sender(trace: &Trace, id: RumorTag) -> Option<u64> {
+    let mut datagrams = BTreeMap::new();
+    for event in &trace.events {
+        if let Event::Send { t, to, why: Why::Tick, rumors, .. } = event
+            && let Some(&(_, copies)) = rumors.iter().find(|it| it.0 == id)
+        {
+            *datagrams.entry((*t, *to)).or_insert(0) += u64::from(copies);
+        }
+    }
+    let pauses =
+        datagrams.keys().zip(datagrams.keys().skip(1)).map(|(a, b)| (b.0 - a.0) / NS_PER_MS);
+    datagrams.values().any(|&copies| copies > 1).then(|| pauses.fold(INTERVAL_MS, u64::max))
 }
 
 fn folders(dir: &Path) -> Vec<PathBuf> {
@@ -326,7 +376,41 @@ pub(crate) fn messages_to_table(messages: &[MessageFigures], width: usize) -> St
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::trace::{TraceWriter, Why};
+    use crate::trace::TraceWriter;
+
+    #[test]
+    fn traces_that_end_within_the_window_cause_a_warning_but_quiet_ones_do_not() {
+        let (id, to) = (RumorTag(1), ([127, 0, 0, 1], 1).into());
+        for (format, copies, has_end, window_ms, is_cut) in [
+            (TraceFormat::Json, 3, false, 60_000, true),
+            (TraceFormat::Thesis, 3, false, 60_000, true),
+            (TraceFormat::Json, 3, false, 4_900, false),
+            (TraceFormat::Json, 1, false, 60_000, false),
+            (TraceFormat::Thesis, 1, false, 60_000, false),
+            (TraceFormat::Json, 1, true, 60_000, true),
+            (TraceFormat::Json, 1, true, 4_000, false),
+        ] {
+            let at = |seconds: u64| seconds * 1_000 * NS_PER_MS;
+            let send =
+                |t| Event::Send { t, to, why: Why::Tick, bytes: 50, rumors: vec![(id, copies)] };
+            let start = Event::Node { t: 0, node: "n".into(), addr: to, mode: Mode::ThesisClassic };
+            let mut events = vec![start, Event::Create { t: at(1), id }];
+            events.extend((2..=5).map(at).map(send));
+            events.extend(has_end.then(|| Event::End { t: at(5), counters: BTreeMap::new() }));
+            let mut writer = TraceWriter::new(Vec::new(), format);
+            for event in &events {
+                writer.record(event, Some(1)).unwrap();
+            }
+            let trace = trace::parse("n", &writer.into_inner().unwrap()[..]).unwrap();
+            let messages = measure(Path::new("logs"), vec![trace], Some(window_ms)).unwrap();
+            let text = messages_to_table(&messages, 200);
+            assert_eq!(
+                text.contains("the traces cover only 4.0 s of"),
+                is_cut,
+                "{events:?}\n{text}"
+            );
+        }
+    }
 
     #[test]
     fn both_formats_count_each_copy_for_its_own_message_even_if_a_clock_is_behind() {

@@ -3,7 +3,7 @@
 use kv_config::Mode;
 
 use super::document;
-use crate::markup::escaped;
+use crate::markup::{escaped, with_code};
 use crate::plot::size_curves;
 use crate::report::suite::{self, Contest, Figure, Series, Statement, TopologyVerdicts};
 use crate::report::{ExtraResults, Results};
@@ -13,7 +13,7 @@ pub(crate) fn render(results: &Results, extra: &ExtraResults) -> String {
     let all = Series::all(results);
     let mut body = "<main>\n".to_owned();
     for warning in suite::warnings(results, extra) {
-        body += &format!("<p class=\"warning\">{}</p>\n", escaped(&warning));
+        body += &format!("<p class=\"warning\">{}</p>\n", with_code(&warning));
     }
     let contests: String = suite::contests(&all, results, extra).iter().map(contest).collect();
     body += &format!("<div id=\"verdicts\">\n{contests}</div>\n");
@@ -26,7 +26,7 @@ pub(crate) fn render(results: &Results, extra: &ExtraResults) -> String {
          hollow point is too low, because some nodes were not reached, or the window ended first.</p>\n\
          <h2>How it was measured</h2>\n<p>{}</p>\n<p>A copy counts once, however far it travels. \
          <code>kv-demo compare</code> measures the load on each physical link.</p>\n<h2>All figures</h2>\n",
-        escaped(&suite::method(results, extra))
+        with_code(&suite::method(results, extra))
     );
     for series in &all {
         body += &format!(

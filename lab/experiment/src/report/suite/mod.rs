@@ -72,7 +72,10 @@ fn cause_of_saving(all: &[Series<'_>]) -> Option<&'static str> {
     for network in all.iter().flat_map(|series| &series.networks) {
         let load = |mode| Some(network.mode(mode)?.estimate(Figure::Load)?.mean);
         let matching = load(Mode::ThesisMatching)?;
-        if matching >= load(Mode::ThesisClassic)?
+        let (own, baseline) =
+            (network.mode(Mode::ThesisMatching)?, network.mode(Mode::ThesisClassic)?);
+        // Only a saving that the verdict confirms has a cause to explain.
+        if verdicts::judge(own, baseline, Figure::Load).winner != Some(Mode::ThesisMatching)
             || (matching - load(Mode::Classic)?).abs() > ROUNDING
         {
             return None;
@@ -104,6 +107,10 @@ pub(crate) fn method(results: &Results, extra: &ExtraResults) -> String {
          for the smaller sizes that it does not name.",
         range(results.summary.iter().map(|group| group.repeats))
     )];
+    if results.summary.iter().any(|group| group.delivery.control_bytes > Some(0.0)) {
+        let text = "Control messages are counted from at most one tick before the window until just after it.";
+        sentences.push(text.to_owned());
+    }
     sentences.extend(header.interval_ms.map(|ms| format!("Nodes tick every {ms} ms.")));
     if header.world.map(|world| world.delay).or(header.delay) == Some(Delay::Thesis) {
         let text =

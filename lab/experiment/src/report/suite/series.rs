@@ -40,6 +40,8 @@ pub(crate) struct ModeRuns<'a> {
     pub(super) window_ms: u64,
     /// Whether a node received its first copy after the window, in any run.
     pub(super) outlasts_window: bool,
+    /// Whether messages were written at a rate, so that they share their datagrams and control messages.
+    has_rate: bool,
     times_ms: BTreeMap<u32, f64>,
     copies: BTreeMap<u32, f64>,
 }
@@ -84,6 +86,7 @@ impl<'a> ModeRuns<'a> {
             group,
             window_ms: runs.first().map_or(0, |run| run.window_ms),
             outlasts_window: runs.iter().any(|run| time_ms(run) >= Some(run.window_ms as f64)),
+            has_rate: results.header.conditions.is_some_and(|it| it.rate.is_some()),
             times_ms: run_means(runs.iter().filter_map(|run| Some((run.repeat, time_ms(run)?)))),
             copies: run_means(runs.iter().filter_map(|run| Some((run.repeat, copies(run)?)))),
         }
@@ -106,6 +109,13 @@ impl<'a> ModeRuns<'a> {
     /// Returns whether the figure covers only a part of the broadcast, and is therefore too low.
     pub(crate) fn is_partial(&self, figure: Figure) -> bool {
         self.group.delivery.atomic_rate < 1.0 || (figure == Figure::Load && self.outlasts_window)
+    }
+
+    /// Returns the mean bytes of copies and control messages in the window. Control messages are counted until the run
+    /// ends, so this is `None` if the run went on after the window, to wait for a node or for further messages.
+    pub(super) fn bytes_with_control(&self) -> Option<f64> {
+        let bytes = self.group.bytes_in_window? + self.group.delivery.control_bytes?;
+        (!self.has_rate && !self.is_partial(Figure::Load)).then_some(bytes)
     }
 
     /// Formats the share of the live nodes that were reached. It is rounded down, so that 100 % means all.

@@ -21,6 +21,9 @@ fn answer(repeats: u32, change: impl Fn(&mut RunFigures)) -> String {
             runs.extend([matching, classic]);
         }
     }
+    for run in &mut runs {
+        run.delivery.control_bytes = Some(0.0);
+    }
     let results = Results::new(BTreeMap::new(), Vec::new(), runs);
     to_text(&results, &ExtraResults::default(), 1_000)
 }
@@ -50,11 +53,63 @@ fn no_mode_wins_by_chance_or_by_an_unfinished_broadcast() {
 
 #[test]
 fn duplicates_explain_the_saving_only_if_classic_saves_as_much() {
-    for (copies, is_explained) in [(320, true), (640, false)] {
-        let mut runs = [Mode::Classic, Mode::ThesisMatching, Mode::ThesisClassic]
-            .map(|mode| run(Topology::Ring, 2, mode, 0));
-        runs[0].tick_copies_in_window = copies;
-        let results = Results::new(BTreeMap::new(), Vec::new(), runs.into());
+    for (copies, repeats, is_explained) in [(320, 2, true), (640, 2, false), (320, 1, false)] {
+        let results = all_modes(repeats, |run| {
+            if run.mode == Mode::Classic {
+                run.tick_copies_in_window = copies;
+            }
+        });
         assert_eq!(cause_of_saving(&Series::all(&results)).is_some(), is_explained);
+    }
+}
+
+/// Returns the results of all modes on a ring of four, after `change` has edited each run.
+fn all_modes(repeats: u32, change: impl Fn(&mut RunFigures)) -> Results {
+    let of_repeat = |repeat| Mode::ALL.map(|mode| run(Topology::Ring, 2, mode, repeat));
+    let mut runs: Vec<_> = (0..repeats).flat_map(of_repeat).collect();
+    runs.iter_mut().for_each(change);
+    Results::new(BTreeMap::new(), Vec::new(), runs)
+}
+
+#[test]
+fn no_mode_is_cheaper_if_nobody_received_the_message() {
+    let results = all_modes(2, |run| (run.convergence_ms, run.delivery.reliability) = (None, 0.25));
+    let text = to_text(&results, &ExtraResults::default(), 1_000);
+    assert!(text.contains("loads are not comparable: nobody received the message."), "{text}");
+    assert!(!text.contains(" is cheaper"), "{text}");
+}
+
+#[test]
+fn a_mode_that_beats_a_flood_along_its_links_is_said_to_take_shortcuts() {
+    for (stretch, has_shortcuts) in [(0.72, true), (1.0, false)] {
+        let mut results = all_modes(2, |_| ());
+        for group in &mut results.summary {
+            (group.delivery.stretch, group.delivery.floor_ms) = (Some(stretch), Some(2_250.0));
+        }
+        let text = to_text(&results, &ExtraResults::default(), 1_000);
+        let remark = " matching takes shortcuts: a flood along the links needs 2.25 s.";
+        assert_eq!(text.contains(remark), has_shortcuts, "{text}");
+        assert!(!text.contains("classic takes shortcuts"), "{text}");
+    }
+}
+
+#[test]
+fn control_bytes_stand_beside_the_copies_unless_the_run_outlasted_the_window() {
+    for (reliability, remark) in [
+        (
+            1.0,
+            "in 4 s. Including the control messages of matching, that is about 9.63 against 17.5 kB.",
+        ),
+        (0.75, "in 4 s. This omits the control messages of matching."),
+    ] {
+        let results = all_modes(2, |run| {
+            run.delivery.control_bytes =
+                Some(if run.mode == Mode::Matching { 9_000.0 } else { 0.0 });
+            run.delivery.reliability = reliability;
+            run.delivery.unreached = (reliability < 1.0).then(|| "missed: Node4 (1)".to_owned());
+        });
+        let text = to_text(&results, &ExtraResults::default(), 1_000);
+        assert!(text.contains(remark), "{text}");
+        assert_eq!(text.matches("control messages of").count(), 1, "{text}");
     }
 }

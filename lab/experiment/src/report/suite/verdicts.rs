@@ -2,8 +2,10 @@
 
 use kv_config::Mode;
 
+use super::super::short::short;
 use super::series::{Figure, ModeRuns, Series};
-use crate::summary::estimate::{Better, Difference, REACH_TOLERANCE, Verdict};
+use crate::metrics::Overlay;
+use crate::summary::estimate::{Better, Difference, Estimate, REACH_TOLERANCE, Verdict};
 
 /// The verdicts on two modes for one topology.
 pub(crate) struct TopologyVerdicts {
@@ -79,7 +81,7 @@ fn judge_series(series: &Series<'_>, [a, b]: [Mode; 2], figure: Figure) -> Optio
     Some(largest)
 }
 
-fn judge(a: &ModeRuns<'_>, b: &ModeRuns<'_>, figure: Figure) -> Statement {
+pub(super) fn judge(a: &ModeRuns<'_>, b: &ModeRuns<'_>, figure: Figure) -> Statement {
     let (noun, better, unit) = match figure {
         Figure::Time => ("time", "faster", String::new()),
         Figure::Load => ("load", "cheaper", format!(" copies in {} s", a.window_ms as f64 / 1e3)),
@@ -97,7 +99,7 @@ fn judge(a: &ModeRuns<'_>, b: &ModeRuns<'_>, figure: Figure) -> Statement {
         claim: format!("{mode} is {better}"),
         evidence: format!("{own} against {other}{unit}."),
     };
-    match verdict {
+    let mut statement = match verdict {
         Verdict::Loss => won(a.group.mode, &of_a, &of_b),
         Verdict::Gain => won(b.group.mode, &of_b, &of_a),
         Verdict::Equal => Statement {
@@ -110,7 +112,38 @@ fn judge(a: &ModeRuns<'_>, b: &ModeRuns<'_>, figure: Figure) -> Statement {
             claim: format!("neither is clearly {better}"),
             evidence: format!("{of_a} for {} against {of_b}{unit}.", a.group.mode),
         },
+    };
+    // The remarks name the modes in the order of the figures.
+    let modes = if verdict == Verdict::Gain { [b, a] } else { [a, b] };
+    match figure {
+        Figure::Time => statement.evidence.extend(modes.into_iter().filter_map(shortcuts)),
+        Figure::Load => statement.evidence.extend(control_traffic(modes)),
     }
+    statement
+}
+
+/// Returns a remark if a mode that follows the links was faster than the links allow.
+fn shortcuts(runs: &ModeRuns<'_>) -> Option<String> {
+    let (mode, delivery) = (runs.group.mode, &runs.group.delivery);
+    if runs.group.overlay != Overlay::Static || delivery.stretch? >= 1.0 {
+        return None;
+    }
+    let flood = Figure::Time.format(Estimate { mean: delivery.floor_ms?, ci95: 0.0 });
+    let flags = if mode == Mode::Matching { "--floor off --repair off" } else { "--piggyback off" };
+    Some(format!(
+        " {mode} takes shortcuts: a flood along the links needs {flood}. To measure the links alone, pass {flags}."
+    ))
+}
+
+/// Returns a remark if a mode sent control messages, which the number of copies omits.
+fn control_traffic([a, b]: [&ModeRuns<'_>; 2]) -> Option<String> {
+    let sender = [a, b].into_iter().find(|runs| runs.group.delivery.control_bytes > Some(0.0))?;
+    let subject = format!("the control messages of {}", sender.group.mode);
+    let kilobytes = |runs: &ModeRuns<'_>| Some(short(runs.bytes_with_control()? / 1e3));
+    Some(match kilobytes(a).zip(kilobytes(b)) {
+        Some((a, b)) => format!(" Including {subject}, that is about {a} against {b} kB."),
+        None => format!(" This omits {subject}."),
+    })
 }
 
 /// Returns the reason why a verdict from so many pairs of runs would mislead, if there is one.
@@ -121,6 +154,7 @@ fn obstacle(a: &ModeRuns<'_>, b: &ModeRuns<'_>, figure: Figure, pairs: usize) ->
         return Some(format!("{a} of the live nodes, and {b}."));
     }
     let reason = match (figure, pairs) {
+        _ if a.group.median.is_none() && b.group.median.is_none() => "nobody received the message.",
         (Figure::Load, _) if a.outlasts_window || b.outlasts_window => {
             "the window ended before convergence, so raise --window."
         }

@@ -73,7 +73,13 @@ impl<'a> NamedTable<'a> {
         let names = name_column(body, separator).filter(|&at| at < header.len()).unwrap_or(0);
         // Columns without a heading on the left of the names are empty, or number the rows.
         let margin = header[..names].iter().take_while(|it| it.is_empty()).count();
+        let spare = spare_labels(body, separator, &header, names);
         let put_name_first = |mut cells: Cells<'a>| {
+            for &column in spare.iter().rev() {
+                if column < cells.len() {
+                    cells.remove(column);
+                }
+            }
             if names < cells.len() {
                 cells[margin..=names].rotate_right(1);
                 cells.drain(..margin);
@@ -185,10 +191,9 @@ impl<'a> NamedTable<'a> {
         }
         let shared = self.columns.iter().filter(|name| known.contains(&key(name))).count();
         if rows.iter().filter(|(name, _)| cell::is_word(name)).count() * 2 < rows.len() {
-            // Numbers as names look like the first row and column of a symmetric table without names. In such a
-            // table, the corner is a part of the diagonal, and so it equals the next cell there.
-            let is_corner = rows[0].1.cells.first().is_some_and(|it| *it != self.captions[0]);
-            return shared == width && self.has_diagonal() && (is_corner || self.columns[0] == "0");
+            // Numbers as names look like the first row and column of a symmetric table without names. But the header
+            // counts from 0 or 1, which measured times hardly ever do.
+            return shared == width && self.has_diagonal();
         }
         let header: Cells<'_> =
             self.captions[..1].iter().chain(&self.columns).map(Into::into).collect();
@@ -249,6 +254,10 @@ impl<'a> NamedTable<'a> {
             }
         }
         let mut remarks = Vec::new();
+        if self.captions[0].is_empty() && self.columns[0] == "1" {
+            remarks
+                .push("the first row and column were taken as the numbers of the sites".to_owned());
+        }
         let keys = self.column_keys(&mut remarks)?;
         let (mut seen, mut without_row) = (BTreeSet::new(), Vec::new());
         for (column, (key, name)) in keys.iter().zip(&self.columns).enumerate() {
@@ -310,6 +319,33 @@ fn name_column(body: &[(usize, &str)], separator: char) -> Option<usize> {
     let rows = body.iter().take(CAPTION_LINES_MAX).map(|it| cell::split(it.1, separator));
     let rows = rows.filter(|cells| separator != ' ' && cells.iter().any(|it| cell::is_time(it)));
     rows.map(|cells| cells.iter().position(|it| cell::is_word(it))).min()?
+}
+
+/// Returns the columns to ignore if each row has several labels from column `first` on, such as a name and a code. The
+/// label that the header repeats names the site.
+fn spare_labels(
+    body: &[(usize, &str)],
+    separator: char,
+    header: &[Cow<'_, str>],
+    first: usize,
+) -> Vec<usize> {
+    // Between blanks, all labels of a row already form one name.
+    if separator == ' ' {
+        return Vec::new();
+    }
+    let rows = body.iter().take(CAPTION_LINES_MAX).map(|it| cell::split(it.1, separator));
+    let rows: Vec<_> = rows.filter(|cells| cells.iter().any(|it| cell::is_time(it))).collect();
+    let count = |column: usize, test: &dyn Fn(&str) -> bool| {
+        rows.iter().filter(|cells| cells.get(column).is_some_and(|it| test(it))).count()
+    };
+    let is_label = |&column: &usize| 2 * count(column, &cell::is_word) > rows.len();
+    let labels = first..first + (first..header.len()).take_while(is_label).count();
+    let sites: BTreeSet<_> = header[labels.end..].iter().map(|name| key(name)).collect();
+    let matches = |&column: &usize| count(column, &|it| sites.contains(&key(it)));
+    match labels.clone().max_by_key(matches) {
+        Some(best) if 2 * matches(&best) > rows.len() => labels.filter(|&it| it != best).collect(),
+        _ => Vec::new(),
+    }
 }
 
 /// Returns how many words at the start of a row are its name. The header tells whether the 2 in `East US 2` is a time.

@@ -157,6 +157,10 @@ fn tables_are_read_as_they_are_published() {
         ",NA,EU,AS\nNA,,2,4\nEU,2,,6\nAS,4,6,\n",
         ";a (us);b (us);c (us)\na;;2.000,0;4.000\nb;;;6.000\nc;;;\n",
         ",eu-2,eu-1,us-1\nParis eu-1,2,,4\nMilan eu-2,,2,6\nOhio us-1,6,4,\n",
+        "Region,Code,a,b,c\nOhio,a,,2,4\nOslo,b,2,,6\nRome,c,4,6,\n",
+        "Code;Region;c;b;a\na;Ohio;4;2;\nb;Oslo;6;;2\nc;Rome;;6;4\n",
+        ",,,a,b,c\nUS,Ohio,a,,2,4\nEU,Oslo,b,2,,6\nEU,Rome,c,4,6,\n",
+        ",1,2,3\n1,,2,4\n2,2,,6\n3,4,6,\n",
         ",2,4\n2,,6\n4,6,\n",
         "one-way\n- 1 2\n1 - 3\n2 3 -\n",
     ] {
