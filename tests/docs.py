@@ -564,7 +564,7 @@ def comparisons(m):
     assert set(read_sample("README.md", "kv-lab -- compare").splitlines()) <= set(sample.splitlines()), "the README has other rows than the guide"
     table = r"[^a-zB]+".join(re.findall(r"[a-zB]+", sample))
     commands = [it for it in COMMANDS if re.match(r"kv-demo compare|cargo run .* -- compare", it.text)]
-    small = {"^cargo run .* --": "kv-demo", r"--nodes \d+": "--nodes 16", "compare$": "compare --nodes 4", "$": " --repeat 2 --broadcasts 1"}
+    small = {"^cargo run .* -- ": "kv-demo ", r"--nodes \d+": "--nodes 16", "compare$": "compare --nodes 4", "$": " --repeat 2 --broadcasts 1"}
     for command in commands:
         m.type([command], shows={"compare": table if command.page == "README.md" else "Matching"}, replace=small)
     m.run("kv-demo report out/1 --html again.html && cmp out/1/report.html again.html", table)
