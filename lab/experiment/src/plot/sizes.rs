@@ -1,6 +1,6 @@
 //! Plots of time or load against the number of nodes, on logarithmic axes.
 //!
-//! These plots are as wide as a phone, and take their colours from the style sheet of their page.
+//! The plots are as wide as a phone, and take their colours from the style sheet of their page.
 
 use kv_config::Mode;
 

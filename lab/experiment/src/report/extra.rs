@@ -19,7 +19,7 @@ pub struct ExtraResults {
     /// One entry per network. Empty if all nodes ran on the coordinator's host.
     #[serde(default)]
     pub(crate) placements: Vec<Placement>,
-    /// What happened during the runs. `None` in the files of earlier releases.
+    /// The faults and counts observed during the runs. `None` in the files of earlier releases.
     #[serde(default)]
     pub(crate) observed: Option<Observed>,
 }
