@@ -433,7 +433,7 @@ impl Membership {
             self.suspicions.forget(id);
             self.cancel_loss_check(id);
         }
-        let accuser = self.find_credible_accuser(cx, id);
+        let accuser = self.find_credible_accuser(id);
         if moved && let Some(seq) = self.prober.seq_of(id) {
             // The running probe went to the old address, so its failure would prove nothing.
             self.end_probe(cx, streams, seq);

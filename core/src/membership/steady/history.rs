@@ -74,20 +74,11 @@ impl History {
         self.recent_strikes(now, window).map(|strike| strike.accuser)
     }
 
-    /// Returns the number of recent pings, and how many of them were answered late.
-    fn count_pings(&self, now: Instant, window: Duration) -> (usize, usize) {
-        self.recent_strikes(now, window).fold((0, 0), |(pings, late), strike| {
-            (
-                pings + usize::from(strike.ping.is_some()),
-                late + usize::from(strike.is_answered_late),
-            )
-        })
-    }
-
     /// Returns whether the latest strike calls for a ping. A single strike does not, because healthy members get one
     /// now and then.
     pub(super) fn needs_ping(&self, now: Instant, window: Duration) -> bool {
-        self.accusers(now, window).count() > 1 && self.count_pings(now, window).0 < PINGS_MAX
+        let recent = self.recent_strikes(now, window);
+        recent.clone().count() > 1 && recent.filter_map(|strike| strike.ping).count() < PINGS_MAX
     }
 
     /// Records the ping that belongs to the latest strike.
@@ -103,16 +94,47 @@ impl History {
         strike.map(|strike| strike.is_answered_late = strike.at + timeout <= now).is_some()
     }
 
-    /// Returns whether distance explains the strikes, because at least half of the recent pings were answered late.
+    /// Returns whether distance explains the strikes, because at least half of the latest pings were answered late.
     ///
     /// A lossy member answers in time or not at all. A member that stalls now and then answers in time, because it is
     /// pinged just after it has refuted a suspicion.
-    pub(super) fn is_far(&self, now: Instant, window: Duration) -> bool {
-        let (pings, late) = self.count_pings(now, window);
-        late > 0 && 2 * late >= pings
+    pub(super) fn is_far(&self) -> bool {
+        // A ping counts until a newer one replaces it. Only the first strikes of a window have pings, so the proof of
+        // distance would otherwise expire before the strikes that it explains.
+        let pings = self.strikes.iter().rev().filter(|it| it.ping.is_some()).take(PINGS_MAX);
+        let late = pings.clone().filter(|strike| strike.is_answered_late).count();
+        late > 0 && 2 * late >= pings.count()
     }
 
     pub(super) fn check(&self) {
         assert!(self.strikes.len() <= STRIKES_MAX, "the strikes stay within their limit");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::membership::table::Table;
+
+    #[test]
+    fn a_member_stays_far_until_newer_pings_say_otherwise() {
+        let accuser = Table::sample(1).0.find(b"0").unwrap();
+        let second = Duration::from_secs(1);
+        let mut history = History::new(Instant::ZERO);
+        let mut strike = |at: u32, answer_after: Duration| {
+            let now = Instant::ZERO + second * at;
+            history.add_strike(now, accuser);
+            let is_far = history.is_far();
+            if history.needs_ping(now, 45 * second) {
+                history.add_ping(SeqNo(at));
+                history.on_ack(now + answer_after, SeqNo(at), second / 2);
+            }
+            is_far
+        };
+        for at in [0, 1, 2, 3, 20, 30, 40] {
+            strike(at, second);
+        }
+        // At second 50, all pings have left the window, but four strikes are in it.
+        assert_eq!([50, 51, 52].map(|at| strike(at, Duration::ZERO)), [true, true, false]);
     }
 }

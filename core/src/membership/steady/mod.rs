@@ -132,7 +132,9 @@ impl SteadyView {
             ExclusionReason::Flapping => history.returned_at.is_some(),
             ExclusionReason::Lossy => {
                 let accusers = history.accusers(cx.now, window(&cx.params));
-                accusers.filter(|&accuser| accuser != member).count() >= STRIKES_MIN
+                // Strikes fall at random, so one member of a site often has fewer than the rest. A still lower number would
+                // count the healthy victims of sick accusers, and delay the exclusion of those accusers.
+                accusers.filter(|&accuser| accuser != member).count() >= STRIKES_MIN - 1
             }
         };
         let others =
@@ -199,14 +201,8 @@ impl Membership {
 
     /// Returns the first accuser of a suspect that is neither excluded nor far away. Such members accuse healthy members,
     /// so their accusations earn no strike.
-    pub(super) fn find_credible_accuser(
-        &self,
-        cx: &Context,
-        suspect: MemberId,
-    ) -> Option<MemberId> {
-        let is_credible = |history: &History| {
-            history.verdict.is_none() && !history.is_far(cx.now, window(&cx.params))
-        };
+    pub(super) fn find_credible_accuser(&self, suspect: MemberId) -> Option<MemberId> {
+        let is_credible = |history: &History| history.verdict.is_none() && !history.is_far();
         let accusers = self.table.suspicion(suspect)?.accusers();
         accusers.iter().copied().find(|accuser| self.steady.0.get(accuser).is_none_or(is_credible))
     }
@@ -216,7 +212,7 @@ impl Membership {
         let Some(history) = self.steady.history(cx.now, member) else { return };
         history.add_strike(cx.now, accuser);
         let window = window(&cx.params);
-        let is_far = history.is_far(cx.now, window);
+        let is_far = history.is_far();
         if cx.params.probe_interval.is_some() && history.needs_ping(cx.now, window) {
             let seq = cx.pings.next();
             history.add_ping(seq);
