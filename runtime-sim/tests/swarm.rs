@@ -40,6 +40,14 @@ fn gossip_that_reaches_nobody_is_seen() {
     }
 }
 
+/// Ghosts fill the origin's table, so the origin lists one member only long after that member has joined.
+#[test]
+fn a_member_reports_what_it_has_missed_before_the_origin_listed_it() {
+    let scenario = Scenario::draw(649);
+    assert!(scenario.faults.has(Class::Ghosts));
+    scenario.run(Tracer::default()).0.unwrap();
+}
+
 #[test]
 fn parts_add_up_to_the_whole_in_any_order() {
     let choice = Choice { no: [Class::Partition].into_iter().collect() };

@@ -69,15 +69,17 @@ pub(super) struct Feed {
     /// The application has been given this serial out of order. Later broadcasts do not wait for those before it.
     pub(super) overtaking: u32,
     /// The first serial that a relay has brought or the origin's heartbeat has promised, or `u32::MAX` before either.
-    /// Earlier broadcasts may predate this node's join, so their loss is not reported. Offers do not count, because an
-    /// offer may be out of date.
+    /// Earlier broadcasts may predate this node's join. Offers do not count, because an offer may be out of date.
     pub(super) owed_from: u32,
+    /// The first serial whose age has shown that it was started after this node's join. From here on, a loss is reported
+    /// even if the broadcast is not owed, because the application cannot know when the origin has listed this node.
+    since_join_from: Option<u32>,
     /// The missing broadcasts below this serial are replays, as far as they are not owed.
     pub(super) replays_end: u32,
     pub(super) has_heartbeat: bool,
     /// The time from which a new member may ask for a heartbeat again.
     pub(super) next_inquiry_at: Instant,
-    /// Number of given-up broadcasts that are still to be reported, and of those below `owed_from`.
+    /// Number of given-up broadcasts that are still to be reported, and of those that may have been replays.
     lost: u64,
     lost_unowed: u32,
     /// The last time at which the feed was announced, or its origin was seen running.
@@ -246,6 +248,13 @@ impl Feeds {
         }
     }
 
+    /// Records that a broadcast was started after this node's join, as were therefore all later broadcasts of its feed.
+    pub(super) fn note_since_join(&mut self, Position { feed, serial }: Position) {
+        if let Some(state) = self.get_mut(feed) {
+            state.since_join_from = Some(state.since_join_from.unwrap_or(serial).min(serial));
+        }
+    }
+
     /// Records the arrival of a requested piece. Returns for how long this node has been fetching the owed broadcasts
     /// that were settled together with it.
     pub(super) fn on_repaired(&mut self, now: Instant, position: Position) -> Duration {
@@ -336,9 +345,10 @@ impl Feeds {
 
     fn count_loss(&mut self, feed: u64, serials: Range<u32>) {
         let Some(state) = self.feeds.get_mut(&feed).filter(|state| !state.is_own) else { return };
-        let first_owed = state.owed_from.clamp(serials.start, serials.end);
-        state.lost_unowed = state.lost_unowed.saturating_add(first_owed - serials.start);
-        state.lost += u64::from(serials.end - first_owed);
+        let reported_from = state.since_join_from.unwrap_or(u32::MAX).min(state.owed_from);
+        let first_reported = reported_from.clamp(serials.start, serials.end);
+        state.lost_unowed = state.lost_unowed.saturating_add(first_reported - serials.start);
+        state.lost += u64::from(serials.end - first_reported);
         self.lossy.insert(feed);
     }
 
@@ -422,6 +432,17 @@ mod tests {
         feeds.expire(later, later, &Table::sample(0).0);
         assert!(feeds.take_losses().is_empty());
         assert_eq!([(); 2].map(|()| hear(&mut feeds, 5, 20, 20)), [15, 0]);
+    }
+
+    #[test]
+    fn losses_since_the_join_are_counted_although_the_origin_has_listed_this_node_later() {
+        let mut feeds = Feeds::default();
+        feeds.note(1, 20, NOW);
+        for position in [6, 4, 8].map(|serial| Position { feed: 1, serial }) {
+            feeds.note_since_join(position);
+            feeds.on_complete(position);
+        }
+        assert_eq!([4, 10, 20].map(|kept_from| hear(&mut feeds, 15, kept_from, 20)), [0, 3, 10]);
     }
 
     #[test]

@@ -129,9 +129,13 @@ impl RelayRoute {
     pub(super) fn on_useful_piece(&mut self, now: Instant, piece: &Piece<'_>) {
         let requests = &mut self.requests;
         let len = piece.data.payload.len();
+        let age = Duration::from_millis(piece.data.age_ms.into());
+        // An age that has saturated does not date its broadcast.
+        if piece.data.age_ms < u16::MAX && requests.joined_at.is_some_and(|at| at + age <= now) {
+            self.feeds.note_since_join(piece.position);
+        }
         if !piece.data.off_tree {
-            requests.lateness =
-                requests.lateness.max(Duration::from_millis(piece.data.age_ms.into()));
+            requests.lateness = requests.lateness.max(age);
             requests.pushed_bytes = requests.pushed_bytes.saturating_add(len);
             return;
         }
