@@ -83,6 +83,14 @@ impl Broadcast {
         }
         cx.stats.rumor_duplicates += 1;
         self.overlay.on_duplicate(cx, arrival.key.short(), path);
+        if path.link.is_none() && !path.off_tree {
+            self.overlay.prune_one_sided_link(
+                cx,
+                membership.table(),
+                arrival.key.short(),
+                arrival.from,
+            );
+        }
         if !cx.params.drops_duplicates() {
             // The echo of an own rumour is queued as a foreign one, so that a leave does not wait for endless echoes.
             let cached = self.rumors.cached(arrival.key).map(|cached| match cached.is_own {

@@ -15,6 +15,7 @@ use crate::broadcast::links::{Link, LinkId};
 use crate::broadcast::rumor::ShortId;
 use crate::context::Context;
 use crate::log::debug;
+use crate::membership::table::{Record, Table};
 
 /// Minimum time that a link must save to replace the parent. It must also save a fifth of its round-trip time. Smaller
 /// gains are measurement noise.
@@ -69,6 +70,26 @@ impl Overlay {
             self.prune(cx, tree, late);
         } else {
             self.prune(cx, tree, link);
+        }
+    }
+
+    /// Handles a duplicate that a tree has brought on a link that exists only at the sender's end.
+    pub(crate) fn prune_one_sided_link(
+        &mut self,
+        cx: &mut Context,
+        table: &Table,
+        id: ShortId,
+        from: SocketAddr,
+    ) {
+        let Some(&broadcast) = self.broadcasts.get(id) else { return };
+        let sender = table.find_member_at(from).and_then(|member| table.get(member));
+        // The link is still needed if the first copy came through repair, or on a link that has since been pruned.
+        if cx.params.has_trees()
+            && sender.is_some_and(Record::follows_links)
+            && !broadcast.phase.is_off_tree()
+            && broadcast.parent.is_none_or(|parent| self.eager(broadcast.tree).contains(parent))
+        {
+            self.send_prune(cx, broadcast.tree, from);
         }
     }
 

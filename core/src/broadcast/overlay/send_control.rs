@@ -35,6 +35,11 @@ impl Overlay {
         self.prune_locally(cx.now, tree, link);
         self.on_tree_changed(tree);
         let Some(addr) = self.links.get(link).map(|link| link.addr) else { return };
+        self.send_prune(cx, tree, addr);
+    }
+
+    /// Sends PRUNE to a member, which need not be a neighbour.
+    pub(super) fn send_prune(&mut self, cx: &mut Context, tree: u8, addr: SocketAddr) {
         let is_queued = self.send_urgent(cx, addr, |pending| pending.prunes.push(tree));
         cx.stats.prunes_sent += u64::from(is_queued);
     }
