@@ -25,6 +25,12 @@ fn start(seed: u64, Route(rumor_mode, has_neighbors): Route) -> Cast {
     };
     Cast::with(seed, (0..SIZE).map(ring).collect(), |_, config: &mut Config| {
         config.rumor_mode = rumor_mode;
+        // With its defaults, classic gossip misses a member in one of six bursts even if nobody leaves. Three times as many
+        // copies in the same time rule that out, so that a loss is the fault of the leave.
+        if rumor_mode == Mode::Classic {
+            config.retransmit_mult *= 3;
+            config.gossip_interval = config.gossip_interval.map(|interval| interval / 3);
+        }
     })
 }
 
