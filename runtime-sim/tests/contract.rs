@@ -87,3 +87,24 @@ fn a_slow_member_in_a_region_of_two_does_not_hold_back_the_origin() {
         run_trial(seed).unwrap();
     }
 }
+
+#[test]
+fn a_longer_route_is_not_taken_for_a_slow_uplink() {
+    let seed = 116;
+    assert!(Trial::draw(seed).to_string().contains("50ms for all nodes"));
+    run_trial(seed).unwrap();
+}
+
+#[test]
+fn a_site_is_not_skipped_while_its_windows_recover_from_a_longer_route() {
+    let seed = 173;
+    assert!(Trial::draw_sites(seed).to_string().contains("150ms for node 0"));
+    run_sites(seed).unwrap();
+}
+
+#[test]
+fn a_narrow_line_to_several_sites_is_not_taken_for_a_slow_uplink() {
+    let seed = 161;
+    assert!(Trial::draw_sites(seed).to_string().contains("one out of each site"));
+    run_sites(seed).unwrap();
+}

@@ -442,7 +442,7 @@ pub(super) fn bytes_at(rate: u64, time: Duration) -> usize {
     (rate.saturating_mul(micros(time)) / 1_000_000).min(1 << 30) as usize
 }
 
-fn rate_of(bytes: usize, time: Duration) -> u64 {
+pub(super) fn rate_of(bytes: usize, time: Duration) -> u64 {
     bytes as u64 * 1_000_000 / micros(time).max(1)
 }
 

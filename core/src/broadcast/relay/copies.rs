@@ -10,7 +10,7 @@ use super::uplink::Burst;
 use crate::hash::mix;
 use crate::membership::member::MemberId;
 use crate::time::Instant;
-use crate::wire::relay::Ticket;
+use crate::wire::relay::{Scope, Ticket};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CopyState {
@@ -36,6 +36,8 @@ pub(super) struct OutgoingCopy {
     pub(super) to: MemberId,
     pub(super) state: CopyState,
     pub(super) created_at: Instant,
+    /// The size of the recipient's window at `created_at`.
+    pub(super) first_window: usize,
     /// The times of the latest transmission and of the one before it.
     pub(super) sent_at: [Option<Instant>; 2],
     /// The number of the latest transmission's datagram, among the datagrams for this peer.
@@ -55,6 +57,12 @@ impl OutgoingCopy {
         if is_push { self.task.fragment.wire_len() } else { 0 }
     }
 
+    /// The copy's size, if the whole cluster waits for the copy to reach its recipient. Otherwise the result is zero.
+    fn bytes_for_delegate(&self) -> usize {
+        let is_awaited = self.task.scope == Scope::Cluster && self.delegations == 0;
+        if is_awaited { self.task.fragment.wire_len() } else { 0 }
+    }
+
     /// Returns whether the next transmission is only a poll. After an unanswered poll, the whole piece is sent again.
     pub(super) const fn is_poll(&self) -> bool {
         self.delegations > 0 && self.timeouts == 0
@@ -63,17 +71,25 @@ impl OutgoingCopy {
 
 /// The unfinished copies by the numbers of their tickets. No decision depends on the order of the table.
 #[derive(Debug, Default)]
-pub(super) struct Copies(HashTable<OutgoingCopy>);
+pub(super) struct Copies {
+    by_number: HashTable<OutgoingCopy>,
+    bytes_for_delegates: usize,
+}
 
 impl Copies {
     pub(super) fn len(&self) -> usize {
-        self.0.len()
+        self.by_number.len()
+    }
+
+    /// Bytes of the pieces that this node has delegated, and whose delegates have not acknowledged them yet.
+    pub(super) const fn bytes_for_delegates(&self) -> usize {
+        self.bytes_for_delegates
     }
 
     /// Bytes of all queued pushes.
     #[expect(clippy::disallowed_methods, reason = "a sum does not depend on the order")]
     pub(super) fn queued_bytes(&self) -> usize {
-        self.0
+        self.by_number
             .iter()
             .filter(|copy| copy.state == CopyState::Queued)
             .map(OutgoingCopy::queued_bytes)
@@ -81,21 +97,25 @@ impl Copies {
     }
 
     pub(super) fn get(&self, number: u32) -> Option<&OutgoingCopy> {
-        self.0.find(mix(number.into()), |copy| copy.ticket.number == number)
+        self.by_number.find(mix(number.into()), |copy| copy.ticket.number == number)
     }
 
     pub(super) fn get_mut(&mut self, number: u32) -> Option<&mut OutgoingCopy> {
-        self.0.find_mut(mix(number.into()), |copy| copy.ticket.number == number)
+        self.by_number.find_mut(mix(number.into()), |copy| copy.ticket.number == number)
     }
 
     pub(super) fn insert(&mut self, copy: OutgoingCopy) {
         let hash = |copy: &OutgoingCopy| mix(copy.ticket.number.into());
-        self.0.insert_unique(hash(&copy), copy, hash);
+        self.bytes_for_delegates += copy.bytes_for_delegate();
+        self.by_number.insert_unique(hash(&copy), copy, hash);
     }
 
     pub(super) fn remove(&mut self, number: u32) -> Option<OutgoingCopy> {
-        let entry = self.0.find_entry(mix(number.into()), |copy| copy.ticket.number == number);
-        Some(entry.ok()?.remove().0)
+        let entry =
+            self.by_number.find_entry(mix(number.into()), |copy| copy.ticket.number == number);
+        let (copy, _) = entry.ok()?.remove();
+        self.bytes_for_delegates -= copy.bytes_for_delegate();
+        Some(copy)
     }
 
     /// Returns the copy of a lane's oldest unacknowledged transmission.

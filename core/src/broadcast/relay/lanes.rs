@@ -112,10 +112,10 @@ impl Lanes {
         self.ready_bytes().find_map(|(other, bytes)| (other == line).then_some(bytes))
     }
 
-    /// Returns the only peer for which copies are queued, if there is exactly one and its window is open.
+    /// Returns the peer whose copies wait for congestion control, if this node is sending to no other peer.
     pub(super) fn sole_waiting(&self) -> Option<MemberId> {
-        let mut peers = self.groups.iter().flat_map(|group| &group.ready).copied();
-        peers.next().filter(|_| self.blocked == 0 && peers.next().is_none())
+        // Lanes without a queue count too. Some peer is always the last one in a shared queue, and is not to blame for it.
+        self.turns().next().map(|(_, peer)| peer).filter(|_| self.by_member.len() == 1)
     }
 
     /// Number of blocked lanes.

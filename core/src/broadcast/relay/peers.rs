@@ -276,6 +276,8 @@ pub(super) struct Peers {
     by_line: BTreeMap<LineId, Standard>,
     /// The highest base round-trip time of any peer. It is assumed for peers that have not been measured.
     farthest: Option<Duration>,
+    /// The lowest base round-trip time of any peer.
+    nearest: Option<Duration>,
     period_began_at: Instant,
     /// Number of peers whose last ack said that they were busy.
     busy: usize,
@@ -308,9 +310,24 @@ impl Peers {
         self.by_member.get(&member).map_or(BUFFER_SHARE / 2, |peer| peer.window)
     }
 
+    /// Returns whether a peer's window is more than twice its `earlier` size, and larger than that of a new peer.
+    pub(super) fn has_window_doubled(&self, member: MemberId, earlier: usize) -> bool {
+        self.window(member) > earlier.saturating_mul(2).max(BUFFER_SHARE / 2)
+    }
+
     /// The shortest recent round trip. Until a peer has been measured here, the failure detector's average stands in.
     pub(super) fn base_rtt(&self, table: &Table, member: MemberId) -> Option<Duration> {
         self.by_member.get(&member).and_then(|peer| peer.base_rtt).or_else(|| table.rtt(member))
+    }
+
+    /// Returns the part of a peer's base round trip that may really be a wait in this node's uplink.
+    ///
+    /// A peer that was only ever measured at the end of a burst shows no excess in the next burst, so a narrow uplink would
+    /// seem to have no limit. Probes do not travel in bursts, so the base of a peer that has been probed is trusted.
+    pub(super) fn queue_in_base(&self, table: &Table, member: MemberId) -> Duration {
+        let times = self.base_rtt(table, member).zip(self.nearest);
+        let doubted = times.filter(|_| table.rtt(member).is_none());
+        doubted.map_or(Duration::ZERO, |(base, nearest)| base.saturating_sub(nearest))
     }
 
     /// Returns the standards that apply to a peer: the common one, and that of the peer's line.
@@ -446,17 +463,20 @@ impl Peers {
         peer.samples = peer.samples.saturating_add(1);
         peer.excess.measure(excess);
         self.farthest = self.farthest.max(Some(base));
+        self.nearest = Some(self.nearest.unwrap_or(base).min(base));
         known.map(|_| excess)
     }
 
     /// Adjusts a peer's window after an ack. `rate` is this node's sending rate in bytes per second.
+    ///
+    /// Returns whether the ack has proved that the route to the peer has become longer.
     pub(super) fn on_delivery(
         &mut self,
         now: Instant,
         member: MemberId,
         ack: AckSample,
         rate: u64,
-    ) {
+    ) -> bool {
         let WindowUse { charge, ahead, .. } = ack.window_use;
         let is_comparable = ahead > 0 && self.by_member.len() > 1;
         let mut usual = self.common.on_ack(member, ack.excess, is_comparable);
@@ -470,12 +490,15 @@ impl Peers {
         // be sent again to another relay, which would lengthen the queue and get the next blame.
         let late = late_beyond(usual).max(ack.uplink_wait + MARGIN);
         // A single late ack may be jitter. If the peer's acks are late on average too, its downlink has a queue.
-        if ack.excess <= late || peer.excess.mean <= late / 2 {
+        let is_late = ack.excess > late && peer.excess.mean > late / 2;
+        let is_route_longer = is_late && peer.detect_longer_route(ack.excess, ahead);
+        if !is_late {
             peer.late_run = None;
-        } else if !peer.detect_longer_route(ack.excess, ahead) {
+        } else if !is_route_longer {
             let least = peer.window.min(LATE_WINDOW_DATAGRAMS * charge);
             peer.window = (peer.window.min(ahead + charge)).saturating_sub(charge / 2).max(least);
-            return self.mark_strained(now, member);
+            self.mark_strained(now, member);
+            return false;
         }
         // A window that is not in use says nothing about the path, and must not grow (RFC 9002, 7.8).
         if peer.window < (ahead * 2).max(BUFFER_SHARE / 2) {
@@ -484,6 +507,7 @@ impl Peers {
             let on_path = bytes_at(rate, peer.base_rtt.unwrap_or_default() + usual);
             peer.window = (peer.window + growth).min(BUFFER_SHARE + on_path);
         }
+        is_route_longer
     }
 
     /// Records the timeout of a datagram that was sent at `sent_at`, and takes its charge off the peer's window.
@@ -561,6 +585,7 @@ impl Peers {
         let lines: BTreeSet<_> = self.by_member.values().filter_map(|peer| peer.line).collect();
         self.by_line.retain(|line, _| lines.contains(line));
         let bases = self.by_member.values().filter_map(|peer| peer.base_rtt);
+        self.nearest = bases.clone().min();
         self.farthest = bases.max().or(self.farthest);
     }
 }
@@ -713,6 +738,17 @@ mod tests {
         assert_eq!(acknowledge_lone([300; 12]), (Some(300 * MS), BUFFER_SHARE / 2));
         let changing = core::array::from_fn(|index| [300, 600, 450][index % 3]);
         assert_eq!(acknowledge_lone(changing), (Some(MS), LATE_WINDOW_DATAGRAMS * 2_000));
+    }
+
+    #[test]
+    fn the_base_of_a_peer_that_was_never_probed_may_hide_a_queue() {
+        let (table, [first, last]) = members();
+        let mut peers = Peers::default();
+        for (peer, rtt) in [(first, 5 * MS), (last, 25 * MS)] {
+            peers.measure(NOW, &table, peer, rtt);
+        }
+        let hidden = [first, last].map(|peer| peers.queue_in_base(&table, peer));
+        assert_eq!(hidden, [Duration::ZERO, 20 * MS]);
     }
 
     #[test]

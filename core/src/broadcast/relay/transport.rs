@@ -51,6 +51,10 @@ const LONG_WAIT: Duration = Duration::from_millis(250);
 /// Size of a burst that suffices for an estimate of the uplink.
 const GAUGING_BYTES: usize = 16 << 10;
 
+/// Maximum bytes for delegates that may wait for a line outside the origin's window. Without a limit, nothing would make a
+/// writer wait while all of its delegates are behind that line.
+const EXEMPT_FOR_DELEGATES_MAX: usize = 256 << 10;
+
 /// The result of sending a copy.
 #[derive(Debug)]
 pub(super) enum Outcome {
@@ -165,10 +169,11 @@ impl Transport {
         (!task.fragment.is_own && !task.has_other_relays).then_some(peer)
     }
 
-    /// Bytes of the pushes in the longest queue for a line.
+    /// Bytes of the pushes in the longest queue for a line, which do not count against the origin's window.
     pub(super) fn waiting_for_a_line(&self) -> usize {
         let queues = self.lanes.ready_bytes().filter_map(|(line, bytes)| line.and(Some(bytes)));
-        queues.max().unwrap_or(0)
+        let surplus = self.copies.bytes_for_delegates().saturating_sub(EXEMPT_FOR_DELEGATES_MAX);
+        queues.max().unwrap_or(0).saturating_sub(surplus)
     }
 
     /// Returns whether pushes for a member wait for room in that member's window.
@@ -210,6 +215,7 @@ impl Transport {
             to,
             state: CopyState::Queued,
             created_at: now,
+            first_window: self.peers.window(to),
             sent_at: [None; 2],
             datagram_number: 0,
             datagram: None,
@@ -405,12 +411,18 @@ impl Transport {
         }
         // The queue of a line would make the uplink seem as narrow as that line.
         if datagram.passage.on_line.is_none() || !self.lines.has_nearer_members {
-            self.uplink.on_ack(now, datagram.burst, excess);
-            self.uplink.watch_queue(now, excess, self.bbr.bandwidth());
+            // An excess means little if the base may hide a longer queue. Only half of that queue is assumed, because the
+            // peer may just be farther away, and a member that underrates its uplink is avoided as a relay.
+            let hidden = self.peers.queue_in_base(table, copy.to);
+            self.uplink.on_ack(now, datagram.burst, excess.max(hidden / 2));
+            self.uplink.watch_queue(now, datagram.burst, excess, self.bbr.bandwidth());
         }
         let uplink_wait = time_for(datagram.window_use.ahead, self.capacity());
         let sample = AckSample { window_use: datagram.window_use, excess, uplink_wait };
-        self.peers.on_delivery(now, copy.to, sample, self.bbr.rate());
+        let is_route_longer = self.peers.on_delivery(now, copy.to, sample, self.bbr.rate());
+        if is_route_longer {
+            self.uplink.on_longer_route();
+        }
     }
 
     /// Brings a lane's timer forward if its oldest datagram has been overtaken. Call this after each message of acks.
@@ -506,15 +518,17 @@ impl Transport {
         self.uplink.expire(now);
         self.peers.expire(now, table);
         let is_slow = |&(peer, lane): &(MemberId, &Lane)| {
-            // A window that is still growing needs a few round trips.
+            // A window that is still growing needs a few round trips. A window that a change of route has nearly closed
+            // needs more of them, so the wait does not count against a peer whose window has doubled meanwhile.
             let then = now.before(LONG_WAIT + self.peers.usual_rtt(table, peer) * 4);
+            let is_overdue = |copy: &OutgoingCopy| {
+                copy.created_at < then && !self.peers.has_window_doubled(peer, copy.first_window)
+            };
             let mut queued = lane.pushes.iter().filter_map(|&number| self.copies.get(number));
             // Behind a full line, a copy has waited for that line, whatever the peer's window is now.
             (lane.is_blocked() || self.sole_recipient() == Some(peer))
                 && !self.lines.bbr(lane.line()).is_some_and(Bbr::is_full)
-                && queued
-                    .find(|copy| copy.delegations == 0)
-                    .is_some_and(|copy| copy.created_at < then)
+                && queued.find(|copy| copy.delegations == 0).is_some_and(is_overdue)
         };
         let mut peers: Vec<_> = self.lanes.iter().filter(is_slow).map(|(peer, _)| peer).collect();
         let mut lines: Vec<_> = self.lines.on_tick(now, &self.lanes).collect();

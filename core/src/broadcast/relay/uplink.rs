@@ -6,12 +6,13 @@
 //!
 //! One burst is enough for an estimate, so it is available long before [congestion control](super::bbr) fills the link.
 //! A shaper with a token bucket lets short bursts pass at any speed, however. So once the uplink has had a standing queue,
-//! the delivery rate at that time is a *ceiling* on what it can carry for longer.
+//! the rate at which that queue moved is a *ceiling* on what it can carry for longer.
 //!
 //! The estimate only determines to how many relays this node sends a broadcast. It never delays a datagram.
 
 use core::time::Duration;
 
+use super::bbr::rate_of;
 use crate::time::Instant;
 
 /// Minimum size in bytes of a burst that is sampled. A single datagram shows nothing, because its transmission time may
@@ -47,6 +48,17 @@ const CEILING_KEPT_FOR: Duration = Duration::from_secs(300);
 pub(super) struct Burst {
     bytes: usize,
     duration: Duration,
+    /// Bytes of all datagrams that this node had sent by then, in any burst.
+    offset: u64,
+}
+
+/// Consecutive acks that were all late.
+#[derive(Clone, Copy, Debug)]
+struct LateAcks {
+    first_at: Instant,
+    /// The [`Burst::offset`] of the first acknowledged datagram.
+    first_offset: u64,
+    latest_at: Instant,
 }
 
 /// An estimate of the uplink's capacity in bytes per second: the highest sample of the last two generations.
@@ -60,9 +72,9 @@ pub(super) struct Uplink {
     sampled_at: Instant,
     burst_began_at: Instant,
     burst_bytes: usize,
-    /// The times of the first and of the latest ack in the present run of late acks.
-    late_acks: Option<(Instant, Instant)>,
-    /// The delivery rate during the last standing queue, and the time of that queue.
+    sent_bytes: u64,
+    late_acks: Option<LateAcks>,
+    /// The uplink's rate during the last standing queue, and the time of that queue.
     ceiling: Option<(u64, Instant)>,
 }
 
@@ -74,16 +86,22 @@ impl Uplink {
             self.burst_bytes = 0;
         }
         self.burst_bytes += len;
-        Burst { bytes: self.burst_bytes, duration: now.saturating_since(self.burst_began_at) }
+        self.sent_bytes += len as u64;
+        let duration = now.saturating_since(self.burst_began_at);
+        Burst { bytes: self.burst_bytes, duration, offset: self.sent_bytes }
     }
 
     /// Records an ack's `excess` over the shortest round trip, and the present delivery `rate` in bytes per second.
-    pub(super) fn watch_queue(&mut self, now: Instant, excess: Duration, rate: u64) {
-        let run = self.late_acks.filter(|&(_, latest)| now < latest + QUEUE_TIME);
-        let first = run.map_or(now, |(first, _)| first);
-        self.late_acks = (excess > QUEUE_MIN).then_some((first, now));
-        if self.late_acks.is_some() && now >= first + QUEUE_TIME {
-            self.ceiling = Some((rate, now));
+    pub(super) fn watch_queue(&mut self, now: Instant, burst: Burst, excess: Duration, rate: u64) {
+        let new = LateAcks { first_at: now, first_offset: burst.offset, latest_at: now };
+        let run = self.late_acks.filter(|run| now < run.latest_at + QUEUE_TIME).unwrap_or(new);
+        self.late_acks = (excess > QUEUE_MIN).then_some(LateAcks { latest_at: now, ..run });
+        let elapsed = now.saturating_since(run.first_at);
+        if self.late_acks.is_some() && elapsed >= QUEUE_TIME {
+            // The delivery rate omits the datagrams that have passed the uplink and now wait for a narrow line. The uplink
+            // would seem too slow to fill that line, and the origin would let several delegates overfill it.
+            let passed = burst.offset.saturating_sub(run.first_offset).min(1 << 30) as usize;
+            self.ceiling = Some((rate.max(rate_of(passed, elapsed)), now));
         }
     }
 
@@ -95,7 +113,7 @@ impl Uplink {
         }
     }
 
-    /// The delivery rate in bytes per second at which the uplink has recently had a standing queue.
+    /// The rate in bytes per second at which the uplink has recently had a standing queue.
     pub(super) fn ceiling(&self) -> Option<u64> {
         self.ceiling.map(|(rate, _)| rate)
     }
@@ -116,10 +134,16 @@ impl Uplink {
         (self.samples, self.sampled_at) = (self.samples.saturating_add(1), now);
     }
 
+    /// Forgets all measurements, because their delays have turned out to come from a longer route, and not from a queue.
+    pub(super) fn on_longer_route(&mut self) {
+        *self = Self { sent_bytes: self.sent_bytes, ..Self::default() };
+    }
+
     pub(super) fn expire(&mut self, now: Instant) {
         self.ceiling.take_if(|(_, at)| now >= *at + CEILING_KEPT_FOR);
         if now >= self.sampled_at + KEPT_FOR {
-            *self = Self { late_acks: self.late_acks, ceiling: self.ceiling, ..Self::default() };
+            let Self { sent_bytes, late_acks, ceiling, .. } = *self;
+            *self = Self { sent_bytes, late_acks, ceiling, ..Self::default() };
         }
     }
 
@@ -140,7 +164,7 @@ mod tests {
     use super::*;
 
     const fn burst(bytes: usize) -> Burst {
-        Burst { bytes, duration: Duration::ZERO }
+        Burst { bytes, duration: Duration::ZERO, offset: 0 }
     }
 
     #[test]
@@ -162,7 +186,7 @@ mod tests {
             let mut uplink = Uplink::default();
             for &ms in times_ms {
                 let excess = if ms == prompt_at { Duration::ZERO } else { 2 * QUEUE_MIN };
-                uplink.watch_queue(Instant::from_micros(ms * 1_000), excess, 7);
+                uplink.watch_queue(Instant::from_micros(ms * 1_000), burst(0), excess, 7);
             }
             uplink.ceiling()
         };
@@ -172,11 +196,22 @@ mod tests {
     }
 
     #[test]
+    fn the_ceiling_counts_datagrams_that_have_passed_the_uplink_without_an_ack() {
+        let mut uplink = Uplink::default();
+        for now in [0, 50_000, 100_000].map(Instant::from_micros) {
+            uplink.on_sent(now, 4_000);
+            let acknowledged = uplink.on_sent(now, 1_000);
+            uplink.watch_queue(now, acknowledged, 2 * QUEUE_MIN, 20_000);
+        }
+        assert_eq!(uplink.ceiling(), Some(100_000));
+    }
+
+    #[test]
     fn a_prompt_ack_from_beyond_a_line_shows_that_only_the_neighbour_is_late() {
         let ceilings = [QUEUE_MIN, 2 * QUEUE_MIN].map(|beyond_line| {
             let mut uplink = Uplink::default();
             for ms in [0, 60, 120] {
-                uplink.watch_queue(Instant::from_micros(ms * 1_000), 2 * QUEUE_MIN, 7);
+                uplink.watch_queue(Instant::from_micros(ms * 1_000), burst(0), 2 * QUEUE_MIN, 7);
                 uplink.rule_out_queue(beyond_line);
             }
             uplink.ceiling()

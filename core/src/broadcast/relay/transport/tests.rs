@@ -165,3 +165,22 @@ fn only_an_immediate_ack_measures_the_round_trip() {
     });
     assert_eq!(measured, [Some(rtt), None]);
 }
+
+#[test]
+fn only_a_limited_queue_for_a_delegate_behind_a_line_is_exempt_from_the_origins_window() {
+    let (table, _) = Table::sample(2);
+    let position = Position { feed: 1, serial: 0 };
+    let fragment = Fragment::whole(&Rumor::sample(Channel(1)), position, Instant::ZERO);
+    let fragment = Arc::new(fragment.unwrap());
+    let count = 2 * EXEMPT_FOR_DELEGATES_MAX / fragment.wire_len();
+    let exempt = [Scope::Recipient, Scope::Cluster].map(|scope| {
+        let mut transport = Transport::new(0);
+        transport.lines.set_regions([(0, 2)].into_iter());
+        let task = Task::new(DutyId::Own { serial: 0, offset: 0 }, Arc::clone(&fragment), scope);
+        for _ in 0..count {
+            transport.send(Instant::ZERO, &table, table.find(b"1").unwrap(), task.clone());
+        }
+        transport.waiting_for_a_line()
+    });
+    assert_eq!(exempt, [count * fragment.wire_len(), EXEMPT_FOR_DELEGATES_MAX]);
+}
