@@ -72,7 +72,7 @@ pub(super) const SMALL_CLUSTER: Field = Field {
     name: "small-cluster",
     reports: "alertmanager #1909",
     story: "2, 3 and 4 nodes lose a fifth of all datagrams; nobody is there to confirm a suspicion",
-    measure: "members told dead in 3 hours",
+    measure: "members told dead in 6 hours",
     run: |seed| {
         let (unanswered, ours) = small_clusters(seed, &Config::lan());
         let silent = Config { stream_pings: false, advertise: false, ..Config::lan() };
@@ -99,7 +99,8 @@ fn small_clusters(seed: u64, config: &Config) -> (u64, Figure) {
     for nodes in 2..=4 {
         let mut world: World<Recorder> = cluster(seed, nodes, config);
         world.network_mut().loss = Ratio::percent(20);
-        world.run_for(3_600 * SECOND);
+        // Even the control declares only a few members dead in an hour, and a shorter run would show none for some seeds.
+        world.run_for(7_200 * SECOND);
         let stats = world.ids().filter_map(|id| world.node(id)).map(Node::stats);
         unanswered += stats.map(|stats| stats.probes_by_stream_only).sum::<u64>();
         unanswered += sum(&world, |app| app.suspected.len() as u64);
