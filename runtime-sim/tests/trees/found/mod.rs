@@ -68,6 +68,19 @@ fn members_link_with_those_near_them_and_each_gets_one_copy() {
     }
 }
 
+/// The member without coordinates knows only the first ring, so its links in the second ring exist at one end.
+#[test]
+fn a_link_that_exists_at_only_one_end_is_pruned() {
+    let mut cast = settled(1);
+    let is_one_sided = |index: usize| {
+        cast.node(index).links().any(|link| link == addr(SIZE))
+            && cast.node(SIZE).links().all(|link| link != addr(index))
+    };
+    assert!((0..SIZE).any(is_one_sided));
+    cast.warm(&[0]);
+    assert!(cast.cost_of_a_round(&[0]) <= 0.0);
+}
+
 #[test]
 fn links_stay_where_nothing_changes() {
     let mut cast = settled(0);
