@@ -27,6 +27,9 @@ const TO_CLUSTER: u8 = 3;
 /// The offset, in a [`piece`], of the low byte of the number of earlier broadcasts that are still under way.
 const UNSETTLED_AT: usize = 25;
 
+/// The offset, in a [`piece`], of its age in milliseconds.
+const AGE_AT: usize = 47;
+
 const ACKS: u8 = 0;
 const POLL: u8 = 2;
 const PING: u8 = 3;
@@ -182,6 +185,20 @@ fn a_replayed_piece_is_told_once_and_relayed_a_few_times_at_most() {
     let copies = copies(&cluster) as usize;
     assert!(copies <= (1 + REPEATS_MAX) * (SIZE - 1), "{copies} copies");
     assert_route_works(&mut cluster);
+}
+
+#[test]
+fn a_piece_that_has_outlived_the_archive_is_acknowledged_but_not_relayed() {
+    let mut cluster = relaying();
+    cluster.hear(1, STRANGER, &piece(TO_CLUSTER, 1, 0, 0..100, 100));
+    cluster.run_for(40 * SECOND);
+    clear(&mut cluster);
+    let mut late = piece(TO_CLUSTER, 2, 0, 0..100, 100);
+    late[AGE_AT..][..2].copy_from_slice(&40_000_u16.to_be_bytes());
+    cluster.hear(1, STRANGER + 1, &late);
+    cluster.run_for(SECOND);
+    assert!(bytes_sent_to(&cluster, STRANGER + 1) > 0, "silence would look like a lossy path");
+    assert_eq!(copies(&cluster), 0);
 }
 
 #[test]

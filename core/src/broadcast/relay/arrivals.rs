@@ -123,6 +123,16 @@ impl RelayRoute {
         let is_allowed = !is_known
             || self.backlog.is_sending(piece.position)
             || self.archive.allow_repeat(piece.position, piece.data.payload.len());
+        if !is_allowed
+            && Duration::from_millis(piece.data.age_ms.into()) >= cx.params.payload_cache_for
+        {
+            // The broadcast has left every archive, so other relays would refuse the piece too. Without an ack, the parent
+            // would try them all, take them for lossy, and close their windows to new broadcasts.
+            let mut duty = Duty::default();
+            duty.skip(self.forwarder.keys_in(table, &plan));
+            cx.stats.pieces_abandoned += 1;
+            return self.acknowledge(cx.now, from, piece.ticket, &duty, false);
+        }
         let has_room = self.forwarder.duties.bytes() + len <= self.bytes_max
             && self.forwarder.transport.len() < COPIES_MAX;
         let Some(origin) = origin_name(table, piece).filter(|_| is_allowed && has_room) else {

@@ -256,6 +256,12 @@ impl Forwarder {
         plan
     }
 
+    /// Iterates over the keys of the members that a plan would serve.
+    pub(super) fn keys_in(&self, table: &Table, plan: &Plan) -> impl Iterator<Item = u32> {
+        let members = plan.spans.iter().flat_map(|&span| self.layout.members(span));
+        members.filter_map(|member| Some(table.get(member)?.name_key))
+    }
+
     /// Opens a duty, and queues the copies of a plan.
     pub(super) fn serve(
         &mut self,
