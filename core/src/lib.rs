@@ -49,7 +49,8 @@
 //!
 //! A restarted member has forgotten what it received, so **it can receive a broadcast a second time**.
 //! [`Node::is_replayed`] distinguishes a replay from a new broadcast. Replays may be incomplete and out of order, and a
-//! missing replay is not reported. To give new members your state, use [`Node::set_channel_state`] instead.
+//! missing replay is not reported, unless it was started so shortly before the join that it passes for a new broadcast.
+//! To give new members your state, use [`Node::set_channel_state`] instead.
 //!
 //! Between restarts, a member receives each broadcast once, as long as it remembers the broadcast's id: see
 //! [`Config::seen_for`] and [`Config::seen_max`]. Broadcasts may arrive out of order. For ordered, reliable multicast,
