@@ -121,6 +121,28 @@ def former_seed(context: Context) -> None:
         wait_until(is_left_alone, "the node stops dialling the address", timeout=15)
 
 
+def wait_for_announced_servers(node: Node, *names: str) -> None:
+    """Waits until exactly these members announce a cell. A server does so shortly after it has begun to serve."""
+
+    def servers() -> set[str]:
+        return {it["Node"] for it in node.get("/v1/catalog/nodes").json() if "coord-cell" in it["Meta"]}
+
+    wait_until(lambda: servers() == set(names), lambda: f"the node lists the servers {names}, and not {servers()}")
+
+
+def named_server_fails_early(context: Context) -> None:
+    """A node uses the other servers of its cell if the server in --cell fails before the node's first request."""
+    cell = context.cell(["a", "b", "c"])
+    cell.start()
+    node = context.node("node", "--cell", cell["a"].http_address, join=list(cell))
+    node.wait_ready()
+    wait_for_announced_servers(node, "a", "b", "c")
+    cell["a"].kill()
+    wait_for_announced_servers(node, "b", "c")
+    answer = node.put("/v1/kv/job", "after", timeout=20)
+    expect(answer.ok, "the write is refused although two servers run:", answer)
+
+
 def vanished_cell_name(context: Context) -> None:
     """A node keeps using its cell after the server in --cell has stopped, and the name of that server has gone."""
     enter_namespaces(network=True, mount=True)
@@ -131,8 +153,7 @@ def vanished_cell_name(context: Context) -> None:
     cell.start()
     node = context.node("node", "--cell", f"server-a:{cell['a'].http_port}", join=list(cell))
     node.wait_ready()
-    # The node knows the other servers of the cell from its catalog.
-    wait_until(lambda: len(node.get("/v1/catalog/nodes").json()) == 4, "the node lists all servers")
+    wait_for_announced_servers(node, "a", "b", "c")
     expect(node.put("/v1/kv/job", "before").ok, "the first write is refused")
     hosts.write_text("")
     cell["a"].stop()
@@ -154,5 +175,6 @@ if __name__ == "__main__":
         stranger_at_old_address,
         time_limit,
         former_seed,
+        named_server_fails_early,
         vanished_cell_name,
     )

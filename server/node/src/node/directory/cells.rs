@@ -148,6 +148,11 @@ impl CellChoice {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns whether a cell has been chosen.
+    pub(crate) fn has_cell(&self) -> bool {
+        self.lock().cell.is_some()
+    }
+
     /// Notes that a server has served a request that needs a leader.
     pub(crate) fn note_served(&self, server: SocketAddr) {
         self.note_status(server, ServerStatus::Serving);

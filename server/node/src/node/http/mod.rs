@@ -86,6 +86,9 @@ pub(crate) fn serve(listener: TcpListener, state: HttpState) -> io::Result<HttpS
         let limits = port_limits(&state);
         let tokens =
             PortTokens { access: state.access.clone(), single: state.token.as_deref().cloned() };
+        if state.cell.is_some() {
+            runtime.spawn(consul::identify_named_cell(state.clone()));
+        }
         runtime.block_on(async {
             // Dropping the sender also stops the server.
             let closing = async { drop(closing.await) };

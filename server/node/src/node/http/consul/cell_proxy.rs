@@ -62,6 +62,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Time for which a request waits for a probe while the node is cut off. If the network has recovered, a nearby server
 /// responds within this time, and the request is served.
 const PROBE_WAIT: Duration = Duration::from_millis(300);
+/// Minimum interval between two searches of the catalog for the server in `--cell`.
+const IDENTIFY_PAUSE: Duration = Duration::from_millis(500);
 /// Maximum length of a server's answer about its leader, in bytes.
 const LEADER_LEN_MAX: usize = 1_024;
 
@@ -99,6 +101,26 @@ pub(super) async fn forward(
             Ok(rumormill_host::consul::json(&serde_json::json!("")))
         }
         answer => answer,
+    }
+}
+
+/// Follows the catalog until gossip has shown to which cell the server in `--cell` belongs.
+///
+/// That server may be gone before the first request arrives. The node could then no longer tell which servers may stand
+/// in for it.
+pub(in crate::node::http) async fn identify_named_cell(state: HttpState) {
+    let mut catalog = state.catalog.clone();
+    while let Ok(access) = read_node(&state.handle, |it| CellAccess::new(it.cells, it.node)).await {
+        // Listing the servers makes the choice. If the name does not resolve, the next request reports that error.
+        let _ = servers(&state, &access, false).await;
+        if access.choice.has_cell() {
+            return;
+        }
+        // The named server may never join this gossip cluster, and the catalog may change many times in a second.
+        sleep(IDENTIFY_PAUSE).await;
+        if catalog.changed().await.is_err() {
+            return;
+        }
     }
 }
 

@@ -34,6 +34,7 @@ use rumormill_host::query::QueryParams;
 use serde_json::Value;
 
 use blocking::BlockingQueries;
+pub(super) use cell_proxy::identify_named_cell;
 use filter::Filter;
 pub(super) use view::View;
 
