@@ -51,7 +51,7 @@ pub(super) enum BenchError {
     SlowBuild(String),
     #[error("{0} printed what cannot be read: {1}")]
     Words(String, serde_json::Error),
-    #[error("{0} has no test of this name")]
+    #[error("no test matches the line `seen by:` of the patch {0}")]
     NoTest(String),
     #[error("it fails without a bug, too: {0}")]
     Sick(String),
@@ -182,7 +182,7 @@ impl Bench {
         let mut filters: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for mutant in mutants {
             if let Detector::Test { file, filter } = &mutant.sight {
-                filters.entry(self.program(file)).or_default().push(full(file, filter));
+                filters.entry(self.program(file, filter)).or_default().push(full(file, filter));
             }
         }
         for (program, filters) in &filters {
@@ -286,21 +286,16 @@ impl Bench {
         }
     }
 
-    /// Arguments of cargo for the tests of a file.
-    fn program(&self, file: &str) -> Vec<&'static str> {
-        let packages = self.settings.home.packages();
-        let has_it = |folder: &str| {
-            let file = self.workshop.folder().join(folder).join("tests").join(file);
-            file.is_dir() || file.with_extension("rs").exists()
-        };
-        let named = packages.iter().find(|[folder, ..]| has_it(folder));
-        let [_, package, tests] = *named.unwrap_or(&packages[0]);
+    /// Arguments of cargo for the program that contains a test.
+    fn program(&self, file: &str, filter: &str) -> Vec<&'static str> {
+        let [_, package, tests] =
+            self.settings.home.package_of(self.workshop.folder(), &format!("{file}::{filter}"));
         let tests = if file == "lib" { vec!["--lib"] } else { vec!["--test", tests] };
         [vec!["test", "--package", package], tests].concat()
     }
 
     fn test(&self, name: &str, file: &str, filter: &str) -> Result<Option<Detection>, BenchError> {
-        let program = self.program(file);
+        let program = self.program(file, filter);
         self.build(name, &[&program[..], &["--no-run"]].concat())?;
         let end = self.run("cargo", self.cargo(&program).args(["--", &full(file, filter)]))?;
         let log = std::fs::read_to_string(self.log()).unwrap_or_default();
@@ -313,7 +308,7 @@ impl Bench {
             End::Stuck => caught(filter, "it is stuck".to_owned()),
             End::Exit(status) if status.success() => {
                 let has_run = log.lines().any(|line| outcome(line, "ok").is_some());
-                return if has_run { Ok(None) } else { Err(BenchError::NoTest(file.to_owned())) };
+                return if has_run { Ok(None) } else { Err(BenchError::NoTest(name.to_owned())) };
             }
             End::Exit(_) => {
                 let test = log.lines().find_map(|line| outcome(line, "FAILED"));
