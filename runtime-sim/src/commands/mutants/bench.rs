@@ -189,7 +189,11 @@ impl Bench {
             self.build("the healthy crate", &[&program[..], &["--no-run"]].concat())?;
             let end = self.run("cargo", self.cargo(program).arg("--").args(filters))?;
             if !matches!(end, End::Exit(status) if status.success()) {
-                return Err(BenchError::Sick(program.join(" ")));
+                // The log is removed with the copy, so the error must say what has failed.
+                let log = std::fs::read_to_string(self.log()).unwrap_or_default();
+                let test = log.lines().find_map(|line| outcome(line, "FAILED")).unwrap_or_default();
+                let why = self.panic().unwrap_or_else(|| "the tests did not finish".to_owned());
+                return Err(BenchError::Sick(format!("cargo {} {test}: {why}", program.join(" "))));
             }
         }
         if mutants.iter().any(|mutant| !matches!(mutant.sight, Detector::Test { .. })) {
