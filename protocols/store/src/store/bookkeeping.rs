@@ -127,6 +127,11 @@ impl Store {
             {
                 // Apply the item's pending bulk writes first, because one of them may remove the expiry.
                 self.settle(&key);
+                // A pending copy may have created an item that expires earlier. The position must not skip that item,
+                // or the totals would count it for ever.
+                if self.schedule.next_due(self.now.wall_ms) != Some((id, end)) {
+                    continue;
+                }
             }
             self.change_visibility(&[id], KeyEvent::Expired, |store| store.schedule.reach(end));
         }

@@ -110,8 +110,9 @@ fn act(rng: &mut SeededRng, now: Now, store: &mut Store, adds: bool) {
 /// One store does all at once and the other one little by little, while both hear of what others write.
 #[test]
 fn readers_and_later_writes_find_each_element_as_if_all_had_been_written_at_once() {
-    // With seed 109, a part of an element expires between two expiries of its key.
-    for seed in seeds().chain([109]) {
+    // With seed 109, a part of an element expires between two expiries of its key. With seed 180, the expiry of an
+    // element completes a copy that expires even earlier.
+    for seed in seeds().chain([109, 180]) {
         let (mut rng, mut ms) = (SeededRng::new(seed), 1);
         let (mut quick, mut slow) = (store("here", usize::MAX), store("here", 1));
         let (mut remote, mut told) = (store("there", usize::MAX), 0);
