@@ -162,6 +162,7 @@ fn two_deletes_that_saw_different_increments_take_all_of_them() {
     part(&mut world, [0, 0, 0, 1]);
     part(&mut world, [0; 4]);
     assert_eq!([0, 1, 2, 3].map(|node| world.get(node, "c")), [const { None }; 4]);
+    assert_eq!(world.repairs(), 0, "anti-entropy has left the earlier delete to the self-check");
 }
 
 #[test]
