@@ -191,9 +191,10 @@ impl Bench {
             if !matches!(end, End::Exit(status) if status.success()) {
                 // The log is removed with the copy, so the error must say what has failed.
                 let log = std::fs::read_to_string(self.log()).unwrap_or_default();
-                let test = log.lines().find_map(|line| outcome(line, "FAILED")).unwrap_or_default();
+                let test = log.lines().find_map(|line| outcome(line, "FAILED"));
+                let command = [program.as_slice(), test.as_slice()].concat().join(" ");
                 let why = self.panic().unwrap_or_else(|| "the tests did not finish".to_owned());
-                return Err(BenchError::Sick(format!("cargo {} {test}: {why}", program.join(" "))));
+                return Err(BenchError::Sick(format!("cargo {command}: {why}")));
             }
         }
         if mutants.iter().any(|mutant| !matches!(mutant.sight, Detector::Test { .. })) {
