@@ -1,6 +1,7 @@
 //! The queues of tombstones, and the settings that decide how long tombstones stay.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 
 use crate::floor::Floor;
 use crate::log::RowId;
@@ -34,6 +35,8 @@ pub(crate) struct Tombstone {
 pub(crate) struct Collector {
     /// The queues. Each entry has the second at which it became a tombstone here, on the steady clock.
     queues: [BTreeMap<(u64, RowId), u32>; 3],
+    /// The entry of [`Queue::BeyondGap`] that was visited last.
+    cursor: Option<(u64, RowId)>,
     /// Memory of the tombstones' rows in the table, in bytes.
     row_bytes: usize,
     /// Time of the first collection on the steady clock. The ages of restored tombstones count from then.
@@ -49,6 +52,7 @@ impl Collector {
     pub(crate) fn new(time_ms: u64, budget: usize) -> Self {
         Self {
             queues: Default::default(),
+            cursor: None,
             row_bytes: 0,
             started_at: None,
             floor: Floor::default(),
@@ -75,11 +79,19 @@ impl Collector {
         self.row_bytes -= row_bytes;
     }
 
-    /// Moves a tombstone into [`Queue::BeyondGap`].
-    pub(crate) fn set_aside(&mut self, tombstone: Tombstone) {
+    /// Moves a tombstone into another queue. The tombstone keeps its age.
+    pub(crate) fn move_to(&mut self, tombstone: Tombstone, queue: Queue) {
         let key = (tombstone.at, tombstone.row);
         let entry = self.queues[tombstone.queue as usize].remove_entry(&key);
-        self.queues[Queue::BeyondGap as usize].extend(entry);
+        self.queues[queue as usize].extend(entry);
+    }
+
+    /// Visits the next tombstone of [`Queue::BeyondGap`]. Returns `None` at the end of the queue, and then starts again.
+    pub(crate) fn next_beyond_gap(&mut self) -> Option<Tombstone> {
+        let queue = Queue::BeyondGap;
+        let rest = (self.cursor.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        self.cursor = self.queues[queue as usize].range(rest).next().map(|(&key, _)| key);
+        self.cursor.map(|(at, row)| Tombstone { queue, at, row })
     }
 
     /// Returns the first tombstone of a queue, and the milliseconds for which this process has held that tombstone.

@@ -18,6 +18,8 @@ pub const TOMBSTONE_TIME_MS: u64 = 24 * 3_600_000;
 const FORMER_TIME_MS: u64 = 60_000;
 /// Maximum number of tombstones that one call drops: about a millisecond's work.
 const DROPPED_MAX: usize = 1_000;
+/// Maximum number of tombstones whose gap one call checks again. It is small, because a gap may stay open for ever.
+const REVISITED_MAX: usize = 100;
 
 impl Store {
     /// Sets the length of the longest partition after which a delete still wins over an older write, in milliseconds.
@@ -78,6 +80,7 @@ impl Store {
     pub(crate) fn collect(&mut self, has_older_member: bool) -> bool {
         let steady_ms = self.now.steady_ms;
         self.collector.started_at.get_or_insert(steady_ms);
+        self.revisit_gaps();
         for _ in 0..DROPPED_MAX {
             let kept_ms = self.kept_ms(has_older_member);
             let first = |queue| self.collector.first(queue, steady_ms);
@@ -91,7 +94,7 @@ impl Store {
                 .find(|&(tombstone, held_ms)| held_ms.min(stamp_age_ms(tombstone.row)) > kept_ms)
             {
                 Some((tombstone, _)) if self.has_write_beyond_gap(tombstone.row) => {
-                    self.collector.set_aside(tombstone);
+                    self.collector.move_to(tombstone, Queue::BeyondGap);
                 }
                 Some((tombstone, held_ms)) => self.drop_tombstone(tombstone.row, held_ms),
                 None => return self.enforce_budget(),
@@ -125,6 +128,16 @@ impl Store {
             self.drop_tombstone(tombstone.row, held_ms);
         }
         true
+    }
+
+    /// Returns some of the tombstones whose gaps have closed to their ordinary queues.
+    fn revisit_gaps(&mut self) {
+        for _ in 0..REVISITED_MAX {
+            let Some(tombstone) = self.collector.next_beyond_gap() else { return };
+            if !self.has_write_beyond_gap(tombstone.row) {
+                self.collector.move_to(tombstone, self.tombstone(tombstone.row).queue);
+            }
+        }
     }
 
     fn has_write_beyond_gap(&self, row: RowId) -> bool {

@@ -2,7 +2,7 @@
 
 use kv_store::{FullPolicy, Limits, SetOptions, Store, TOMBSTONE_TIME_MS, snapshot};
 
-use crate::world::{EPOCH_MS, MINUTE, World};
+use crate::world::{DATAGRAM_LEN, EPOCH_MS, MINUTE, World};
 
 const HOUR: u64 = 60 * MINUTE;
 
@@ -32,6 +32,33 @@ fn tombstones_outlast_the_tombstone_time_and_then_free_all_their_memory() {
         assert_eq!((store.deleted(), store.bytes(), store.tombstone_bytes()), (0, 0, 0));
         assert_eq!(store.covered_time_ms(), 8 * MINUTE);
     }
+}
+
+#[test]
+fn a_tombstone_beyond_a_gap_stays_until_its_own_gap_closes() {
+    let mut world = World::new(4, 3);
+    world.set_tombstone_time(MINUTE);
+    world.partition(&[0, 1, 2]);
+    for (writer, keys) in [(1, 0..300), (2, 300..500)] {
+        // Node 0 receives the broadcasts of the deletes, but not the write before them.
+        let missed = world.set(writer, &format!("missed-{writer}"), "v").number;
+        set_and_delete(&mut world, writer, keys);
+        let now = world.now(0);
+        for news in world.nodes[writer].replica.store_mut().news(missed, DATAGRAM_LEN) {
+            world.nodes[0].replica.receive(now, &news).unwrap();
+        }
+        world.run(1_000);
+    }
+    world.run(3 * MINUTE);
+    assert_eq!(world.store(0).deleted(), 500);
+
+    // The older tombstones still wait for node 1, and must not hold up the newer ones.
+    world.partition(&[0, 1, 0]);
+    world.run(MINUTE);
+    assert_eq!(world.store(0).deleted(), 300);
+    world.reunite();
+    world.run(3 * MINUTE);
+    assert!((0..3).all(|node| world.store(node).tombstone_bytes() == 0));
 }
 
 #[test]
