@@ -61,8 +61,8 @@ pub(super) struct Fetch {
     /// The member's floor in the last batch that found our store empty. The deletes below that floor came before every
     /// key that we hold, so they need no list.
     floor_when_empty: Option<VersionVector>,
-    /// The cover of the first round, once the fetch has begun a second round.
-    first_cover: Option<Vec<(OriginIndex, u64)>>,
+    /// The result of the first round, once the fetch has begun a second round.
+    first_round: Option<FirstRound>,
     /// The tombstones that the member had dropped before we could receive them.
     missed: Floor,
     /// Local writes that are missing from the member's list of current writes. They are dropped at the end of the
@@ -91,6 +91,17 @@ pub(super) struct Fetch {
     retry_at: u64,
 }
 
+/// The member's version vector at the end of the first round, which consists of the cover and the ledger.
+///
+/// We must never adopt the cover without the ledger. We would claim a delete but not the deleted write of a retired
+/// writer, and would then accept that write from a member that has missed the delete.
+#[derive(Debug)]
+struct FirstRound {
+    cover: Vec<(OriginIndex, u64)>,
+    ledger: Option<u64>,
+    retired: VersionVector,
+}
+
 /// Comparison of a list of current writes with this store, a part at a time.
 #[derive(Debug)]
 struct ListComparison {
@@ -108,12 +119,12 @@ impl Fetch {
 
     /// Returns whether the fetch holds indexes of origins, which must therefore not be freed.
     pub(super) const fn refers_to_origins(&self) -> bool {
-        self.is_busy() || self.first_cover.is_some()
+        self.is_busy() || self.first_round.is_some()
     }
 
     /// Returns whether the fetch may drop local writes, or has dropped some without having raised the floor yet.
     pub(super) const fn has_missing_writes(&self) -> bool {
-        self.first_cover.is_some()
+        self.first_round.is_some()
     }
 
     /// Returns whether we had a write when the present round began.
@@ -205,7 +216,7 @@ impl Replica {
             retired: VersionVector::default(),
             lacks_retired: false,
             floor_when_empty: None,
-            first_cover: None,
+            first_round: None,
             missed: Floor::default(),
             missing: Vec::new(),
             listed: VersionVector::default(),
@@ -429,7 +440,7 @@ impl Replica {
                 return;
             }
         } else if let Some((cover, floor)) = fetch.end.take() {
-            if fetch.first_cover.is_none()
+            if fetch.first_round.is_none()
                 && fetch.note_missed(&floor, &self.store.origins.ledger)
                 && !fetch.floor_when_empty.as_ref().is_some_and(|then| then.covers(&floor.writes))
             {
@@ -455,7 +466,8 @@ impl Replica {
             }
         }
         fetch.want.sent = VersionVector::default();
-        fetch.first_cover = Some(cover);
+        fetch.first_round =
+            Some(FirstRound { cover, ledger: fetch.ledger, retired: fetch.retired.clone() });
         fetch.lacks_retired = false;
         fetch.stage = Stage::CurrentWrites(OriginId(0), 0);
         self.fetch = Some(fetch);
@@ -474,14 +486,15 @@ impl Replica {
             self.pause_fetching(now, full_at, fetch.refused_len);
             return;
         }
-        if let Some(first_cover) = fetch.first_cover.take() {
+        if let Some(first) = fetch.first_round.take() {
             // If the member has even dropped tombstones of the second round, the list may not account for them. We
             // then adopt only the first round, and the next fetch deals with the rest.
             if fetch.note_missed(floor, &self.store.origins.ledger) {
-                (fetch.ledger, fetch.is_handoff) = (None, false);
+                (fetch.ledger, fetch.retired) = (first.ledger, first.retired);
+                fetch.is_handoff = false;
                 cover.clear();
             }
-            cover.extend(first_cover);
+            cover.extend(first.cover);
             fetch.missed.expired_until_ms = floor.expired_until_ms;
         }
         self.store.complete(&cover, &fetch.missed);

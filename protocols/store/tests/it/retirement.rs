@@ -133,6 +133,31 @@ fn no_write_is_lost_and_no_key_revives_under_restarts_partitions_and_late_return
     }
 }
 
+#[test]
+fn no_key_revives_when_several_sides_merge_their_ledgers_at_once() {
+    for seed in seeds() {
+        let mut world = forgetful_world(seed, 4);
+        // Only two nodes receive each key. One of them deletes the key after they have parted.
+        world.partition(&[0, 0, 1, 1]);
+        (0..4).for_each(|node| drop(visit(&mut world, node, &format!("deleted-{node}"))));
+        world.run(5_000);
+        world.partition(&[0, 1, 2, 3]);
+        for node in 0..4 {
+            world.delete(node, &format!("deleted-{node}")).unwrap();
+            (0..40).for_each(|key| drop(visit(&mut world, node, &format!("kept-{node}-{key}"))));
+        }
+        world.run(3 * MINUTE);
+        for store in (0..4).map(|node| world.store(node)) {
+            assert_eq!((store.deleted(), store.retired_writers()), (0, 42));
+        }
+
+        world.loss = world.rng.below(20);
+        world.reunite();
+        world.run(MINUTE);
+        assert_eq!([0, 1, 2, 3].map(|node| world.store(node).len()), [160; 4], "seed {seed}");
+    }
+}
+
 /// Two nodes that have retired the writers of 100 keys, while a third node was down. Only that node has the key `0`.
 fn retired_world() -> (World, Bytes) {
     let mut world = forgetful_world(3, 3);
