@@ -174,7 +174,7 @@ impl Store {
 
     /// Returns a transfer's cover in the form of a batch, which refers to origins by their names.
     fn name_cover(&self, transfer: &Transfer, want: &BatchRequest) -> Vec<(OriginIndex, u64)> {
-        // An origin without a state has been retired since the start. The receiver gets it with our next ledger.
+        // Every origin is found, because `sweep_origins` keeps the origins of a running transfer.
         let named = |(origin, number)| Some((self.origins.find(origin)?, number));
         let mut cover: Vec<_> = transfer.cover.iter().filter_map(named).collect();
         if cover.is_empty() && want.ledger != transfer.ledger {

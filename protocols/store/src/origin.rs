@@ -182,11 +182,15 @@ impl Origins {
     }
 
     /// Deactivates the origins whose writes are all retired, and frees the states to which no item refers.
+    /// An origin for which `is_needed` returns true is left for a later sweep.
     ///
     /// Returns the freed indexes. The caller must forget them, because they will be used for other origins.
-    pub(crate) fn sweep(&mut self) -> Vec<OriginIndex> {
+    pub(crate) fn sweep(&mut self, is_needed: impl Fn(OriginId) -> bool) -> Vec<OriginIndex> {
         let idle = self.iter().filter(|&(writer, known)| {
-            writer != Self::OWN && !known.has_unretired_writes() && known.out_of_order.is_empty()
+            writer != Self::OWN
+                && !known.has_unretired_writes()
+                && known.out_of_order.is_empty()
+                && !is_needed(known.id)
         });
         let mut idle: Vec<_> = idle.map(|(writer, _)| writer).collect();
         for &writer in &idle {

@@ -54,7 +54,10 @@ impl Store {
 
     /// Frees the state of retired writers. The caller must not hold decoded records, which refer to writers by index.
     pub(crate) fn sweep_origins(&mut self) {
-        for writer in self.origins.sweep() {
+        // The last batch of a transfer must name every writer of its cover. Otherwise the receiver would adopt a delete
+        // without the deleted write, and would later accept that write from another member.
+        let is_in_cover = |id| self.transfers.values().any(|transfer| transfer.cover.get(id) > 0);
+        for writer in self.origins.sweep(is_in_cover) {
             self.ephemeral.away.remove(&writer);
             self.ephemeral.checked.remove(&writer);
         }

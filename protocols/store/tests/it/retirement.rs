@@ -158,6 +158,39 @@ fn no_key_revives_when_several_sides_merge_their_ledgers_at_once() {
     }
 }
 
+#[test]
+fn no_key_revives_when_its_writer_is_retired_during_a_slow_transfer() {
+    let mut world = forgetful_world(3, 3);
+    world.partition(&[0, 0, 2]);
+    visit(&mut world, 0, "deleted");
+    world.run(5_000);
+    world.partition(&[0, 1, 2]);
+    world.delete(0, "deleted").unwrap();
+    world.run(2 * MINUTE);
+    (0..40).for_each(|key| drop(visit(&mut world, 0, &format!("visited-{key}"))));
+    for key in 0..1_000 {
+        world.set(0, &key.to_string(), &"v".repeat(1_000));
+    }
+
+    world.bandwidth = Some(5);
+    world.partition(&[0, 1, 0]);
+    world.run(150_000);
+    assert_eq!([0, 2].map(|node| world.store(node).retired_writers()), [41, 0]);
+    let deleter = world.store(0).own().id();
+    while world.store(2).vector().get(deleter) == 0 {
+        assert!(world.now_ms < 10 * MINUTE, "the fetch does not end");
+        world.run(5);
+    }
+
+    // Before node 2 can fetch a second time, it meets the node that has missed the delete.
+    world.bandwidth = None;
+    world.partition(&[0, 1, 1]);
+    world.run(MINUTE);
+    world.reunite();
+    world.run(2 * MINUTE);
+    assert_eq!([0, 1, 2].map(|node| world.get(node, "deleted")), [None, None, None]);
+}
+
 /// Two nodes that have retired the writers of 100 keys, while a third node was down. Only that node has the key `0`.
 fn retired_world() -> (World, Bytes) {
     let mut world = forgetful_world(3, 3);
