@@ -34,7 +34,10 @@ impl CellReport {
                 health: server["Health"].as_str().unwrap_or(fallback).to_owned(),
             }
         };
-        Some(Self(response["Servers"].as_array()?.iter().map(server).collect()))
+        let mut servers: Vec<_> = response["Servers"].as_array()?.iter().map(server).collect();
+        // Raft's order means nothing to a reader, and differs from one cell to the next.
+        servers.sort_by(|a, b| a.name.cmp(&b.name));
+        Some(Self(servers))
     }
 
     /// Returns the leader. A follower goes on naming a dead leader until the next election.

@@ -284,7 +284,8 @@ fn an_old_counter_is_no_finding() {
 /// Returns the evidence of a server whose cell has the voters `s0`, `s1`, ... in these states.
 fn server_evidence(leader: Option<usize>, states: &[&str]) -> Evidence {
     let server = |(index, health): (usize, &&str)| json!({ "Node": format!("s{index}"), "Voter": true, "Leader": leader == Some(index), "Health": health });
-    let servers: Vec<_> = states.iter().enumerate().map(server).collect();
+    // The findings must follow the names, in whatever order Raft lists the servers.
+    let servers: Vec<_> = states.iter().enumerate().rev().map(server).collect();
     let cell = CellReport::parse(&json!({ "Servers": servers }).to_string());
     Evidence { is_server: true, cell, ..evidence(&[]) }
 }
