@@ -91,10 +91,10 @@ pub(super) struct Fetch {
     retry_at: u64,
 }
 
-/// The member's version vector at the end of the first round, which consists of the cover and the ledger.
+/// The member's cover and ledger at the end of the first round. Together they form the member's version vector.
 ///
-/// We must never adopt the cover without the ledger. We would claim a delete but not the deleted write of a retired
-/// writer, and would then accept that write from a member that has missed the delete.
+/// We must adopt both together. With the cover alone, our vector could include a delete but not the deleted write of a
+/// retired writer. We would then accept that write from a member that has missed the delete.
 #[derive(Debug)]
 struct FirstRound {
     cover: Vec<(OriginIndex, u64)>,

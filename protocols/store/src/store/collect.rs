@@ -18,7 +18,7 @@ pub const TOMBSTONE_TIME_MS: u64 = 24 * 3_600_000;
 const FORMER_TIME_MS: u64 = 60_000;
 /// Maximum number of tombstones that one call drops: about a millisecond's work.
 const DROPPED_MAX: usize = 1_000;
-/// Maximum number of tombstones whose gap one call checks again. It is small, because a gap may stay open for ever.
+/// Maximum number of tombstones whose gap one call checks again. Every tick repeats this work while a gap is open.
 const REVISITED_MAX: usize = 100;
 
 impl Store {
@@ -130,7 +130,7 @@ impl Store {
         true
     }
 
-    /// Returns some of the tombstones whose gaps have closed to their ordinary queues.
+    /// Checks a limited number of tombstones beyond gaps, and moves each back to its ordinary queue if its gap has closed.
     fn revisit_gaps(&mut self) {
         for _ in 0..REVISITED_MAX {
             let Some(tombstone) = self.collector.next_beyond_gap() else { return };
