@@ -145,3 +145,18 @@ fn a_drain_that_reaches_its_limit_leaves_time_for_the_announcement() {
             .all(|index| cast.node(index).member(leaver).unwrap().state == MemberState::Left)
     );
 }
+
+#[test]
+fn a_shortened_leave_ends_in_time_and_reports_its_losses() {
+    for limit in [Duration::ZERO, SECOND] {
+        let mut cast = start(0, RELAYS);
+        cast.world.set_partition(&[id(0)]);
+        (0..3).for_each(|_| _ = cast.say(0));
+        begin_leave(&mut cast, LEAVE_LIMIT);
+        // The second call must not extend the leave again.
+        for limit in [limit, LEAVE_LIMIT] {
+            cast.world.call(id(0), |ctl, _| ctl.call(|node, now| node.shorten_leave(now, limit)));
+        }
+        assert_eq!(exit_within(&mut cast, limit + MS).broadcasts, 3, "{limit:?}");
+    }
+}

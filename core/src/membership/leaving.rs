@@ -54,6 +54,13 @@ impl Membership {
         self.updates.add_urgent(cx, &self.table, leave);
     }
 
+    /// Stops sending the leave message at the time `until` at the latest, if the message is being sent.
+    pub(crate) fn shorten_leaving(&mut self, until: Instant) {
+        if let Leaving::Until(deadline) = &mut self.leaving {
+            *deadline = until.min(*deadline);
+        }
+    }
+
     /// Reports the end of leaving when the leave message has been sent often enough. Returns `true` if leaving
     /// has ended with this call.
     pub(crate) fn finish_leaving(&mut self, cx: &mut Context) -> bool {

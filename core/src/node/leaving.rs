@@ -100,7 +100,8 @@ impl Node {
         self.leave_within(now, LEAVE_LIMIT);
     }
 
-    /// Starts to leave the cluster, within `limit`. This cannot be undone, and a second call has no effect.
+    /// Starts to leave the cluster, within `limit`. This cannot be undone, and a second call has no effect. To end
+    /// sooner, call [`shorten_leave`](Self::shorten_leave).
     ///
     /// Keep driving the node until it emits [`EventKind::LeaveDone`](crate::EventKind::LeaveDone), and then read what it
     /// has [`abandoned`](Self::abandoned). The node refuses new broadcasts from now on, and takes two steps:
@@ -136,6 +137,26 @@ impl Node {
         });
         self.broadcast.begin_drain(&self.cx, &self.membership);
         self.continue_drain();
+    }
+
+    /// Makes a leave that has begun end within `limit` from now, unless that leave would end sooner anyway.
+    ///
+    /// With a limit of zero, [`abandoned`](Self::abandoned) is final when this call returns, and the other members may
+    /// take the leave for a failure.
+    pub fn shorten_leave(&mut self, now: Instant, limit: Duration) {
+        self.enter(now);
+        let now = self.cx.now;
+        let Some(leave) = self.leave.as_mut().filter(|leave| now + limit < leave.ends_by) else {
+            return;
+        };
+        leave.ends_by = now + limit;
+        if let Some(drain) = &mut leave.drain {
+            drain.ends_by = drain.ends_by.min(now + drain_limit(limit));
+            drain.check_at = now;
+        }
+        self.serf.shorten_leave_intent(now + limit / 2);
+        self.membership.shorten_leaving(leave.ends_by);
+        self.continue_leaving();
     }
 
     /// Returns whether this node has begun to leave. Other members still list a node that drains as alive.

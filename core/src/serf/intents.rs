@@ -94,6 +94,13 @@ impl Serf {
         self.intents.leave = Some(OwnIntent { key, until });
     }
 
+    /// Stops waiting for the leave intent at the time `until` at the latest.
+    pub(crate) fn shorten_leave_intent(&mut self, until: Instant) {
+        if let Some(intent) = &mut self.intents.leave {
+            intent.until = until.min(intent.until);
+        }
+    }
+
     /// Stops waiting for the leave intent once `is_waiting` returns false for its broadcast, or the timeout has passed.
     ///
     /// Returns `true` if the wait has ended in this call.
