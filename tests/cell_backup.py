@@ -156,10 +156,10 @@ def one_moment(context):
 
 
 @contextlib.contextmanager
-def limited_link(server, *, upload=None, download=None):
+def limited_link(server, *, upload=None, download=None, stalls=False):
     """Yields the address of a proxy to a server, and an event that is set when the proxy has reached a limit in bytes.
 
-    Beyond `upload`, the proxy passes on nothing more. Beyond `download`, it closes the connection.
+    Beyond `upload`, the proxy passes on nothing more. Beyond `download`, it closes the connection, unless it `stalls`.
     """
     reached, left = threading.Event(), {"up": upload, "down": download}
 
@@ -170,7 +170,7 @@ def limited_link(server, *, upload=None, download=None):
                     left[direction] -= len(data)
                     if left[direction] < 0:
                         reached.set()
-                        if direction == "up":
+                        if direction == "up" or stalls:
                             return
                         break
                 target.sendall(data)
@@ -214,6 +214,34 @@ def interrupted(context):
             filling.check(server)
             with server.redis() as redis:
                 expect(sorted(redis.call("KEYS", "*")) == [b"m/0", b"m/8"], "a temporary key is left")
+
+
+def unfinished_files(context):
+    """Interrupted backups leave no file behind, killed ones leave one in all, and none disturbs a backup that still runs."""
+    folder = context.folder / "backups"
+    folder.mkdir()
+    file = folder / "backup.json"
+
+    @contextlib.contextmanager
+    def stalled_backup(name):
+        before = set(folder.iterdir())
+        with limited_link(server, download=1 << 20, stalls=True) as (address, _):
+            backup = context.spawn(name, context.program, "cell", "backup", file, "--http", address)
+            wait_until(lambda: any(it.stat().st_size for it in set(folder.iterdir()) - before), "the backup writes")
+            yield backup
+
+    with empty_server(context, "original") as server:
+        Filling(6, 512).write(server)
+        for _ in range(3):
+            with stalled_backup("killed") as backup:
+                backup.kill()
+        expect(len(os.listdir(folder)) == 1, "killed backups pile up:", os.listdir(folder))
+        with stalled_backup("interrupted") as backup:
+            operate(server, "backup", file)
+            expect(len(os.listdir(folder)) == 2, "the running backup has lost its file:", os.listdir(folder))
+            expect(backup.stop() != 0, "an interrupted backup has succeeded")
+        expect(os.listdir(folder) == [file.name], "a temporary file is left:", os.listdir(folder))
+        expect(json.loads(file.read_bytes()), "the backup is empty")
 
 
 def older_release(context):
@@ -266,4 +294,4 @@ def add_arguments(parser):
 
 
 if __name__ == "__main__":
-    main(one_moment, interrupted, older_release, add_arguments=add_arguments)
+    main(one_moment, interrupted, unfinished_files, older_release, add_arguments=add_arguments)

@@ -54,7 +54,7 @@ step_cell() {
 step_large_cell() {
     needs_program
     check tests/large_cell.py "$KV" --mib 40
-    check tests/cell_backup.py "$KV" one-moment interrupted
+    check tests/cell_backup.py "$KV" one-moment interrupted unfinished-files
     check tests/redis/full.py "$KV" --keys 20000
 }
 
@@ -81,6 +81,7 @@ step_rolling() {
     check tests/rolling.py "$KV" --times "$(rolling_runs)"
     check tests/deploys.py "$KV" --nodes "$(deployed_nodes)" --untimed
     check tests/lifecycle.py "$KV"
+    check tests/stopping.py "$KV"
 }
 
 deployed_nodes() {

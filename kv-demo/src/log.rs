@@ -79,13 +79,8 @@ pub(crate) fn stop_with_reader() {
     use std::io;
     use std::os::fd::AsFd as _;
     use std::os::unix::fs::FileTypeExt as _;
-    use std::time::Duration;
 
     use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-    use nix::sys::signal::{Signal, raise};
-
-    /// Time after which a newly started node handles signals.
-    const START: Duration = Duration::from_millis(500);
 
     // Other kinds of files, such as the socket of the system's journal, may become readable again.
     let Ok(log) = io::stderr().as_fd().try_clone_to_owned().map(File::from) else { return };
@@ -96,8 +91,7 @@ pub(crate) fn stop_with_reader() {
         // With no requested events, this only waits for the other end to close.
         let mut ends = [PollFd::new(log.as_fd(), PollFlags::empty())];
         while poll(&mut ends, PollTimeout::NONE) == Err(nix::errno::Errno::EINTR) {}
-        std::thread::sleep(START);
-        let _ = raise(Signal::SIGTERM);
+        kv_config::signals::request_stop();
     };
     // Without this thread, the node simply keeps running.
     let _ = std::thread::Builder::new().name("log".to_owned()).spawn(watch);

@@ -38,7 +38,10 @@ fn run_command() -> ExitCode {
         Err(error) => return fail(error.as_ref()),
     };
     let outcome = match command {
-        Command::Node(args) => run_node(*args),
+        Command::Node(args) => match run_node(*args) {
+            Ok(Some(node::Ending::AbortedWithLosses)) => return report_losses(),
+            ended => ended.map(drop),
+        },
         Command::Kv(args) => args.run(),
         Command::Members(args) => print_members(&args),
         Command::Leader(args) => args.run().map_err(Into::into),
@@ -121,7 +124,8 @@ fn fail(error: &(dyn Error + 'static)) -> ExitCode {
     if is_usage { ExitCode::from(EXIT_USAGE) } else { ExitCode::FAILURE }
 }
 
-fn run_node(args: cli::NodeArgs) -> Outcome {
+/// Runs a node, and returns how it has stopped. With `--check`, no node runs.
+fn run_node(args: cli::NodeArgs) -> Result<Option<node::Ending>, Box<dyn Error>> {
     let (is_check, storage, given) = (args.check, args.storage(), args.given_as_table());
     #[cfg(feature = "lab")]
     let trace = args.trace.clone();
@@ -133,7 +137,8 @@ fn run_node(args: cli::NodeArgs) -> Outcome {
     if is_check {
         let has_access_file = access.check()?.has_rules();
         let _redis_tls = storage.resp.clone().and_then(|resp| resp.tls).map(TlsFiles::read);
-        return print_check(&cli::check_node(&setup, &storage, &given, has_access_file)?);
+        print_check(&cli::check_node(&setup, &storage, &given, has_access_file)?)?;
+        return Ok(None);
     }
     #[cfg(feature = "lab")]
     let observer = trace.observer(setup.settings.mode)?;
@@ -141,9 +146,9 @@ fn run_node(args: cli::NodeArgs) -> Outcome {
     let observer = None;
     start_log(&extra.server);
     extra.access = access.open(extra.server.log_format)?;
-    let ended = node::run_with_extra(&setup, &storage, &extra, observer);
+    let ended = node::run_to_end(&setup, &storage, &extra, observer);
     extra.access.flush();
-    Ok(ended?)
+    Ok(Some(ended?))
 }
 
 /// Prints the result of `--check`. The caller must keep all certificates loaded, so that their expiry is checked.
@@ -193,12 +198,12 @@ fn disable_huge_pages() {
     }
 }
 
-/// Exit code of `leave` if the node has stopped, but has given up keys or messages. It differs from the code of a failure,
-/// after which the node may still run.
+/// Exit code of `leave`, and of a node whose leave was aborted, if the node has given up keys or messages. The code differs
+/// from that of a failure, after which the node may still run.
 const EXIT_LOSSES: u8 = 3;
 
 fn report_losses() -> ExitCode {
-    tell("kv-demo: keys or messages that the node had accepted may be lost");
+    log::report_error("keys or messages that the node had accepted may be lost");
     ExitCode::from(EXIT_LOSSES)
 }
 

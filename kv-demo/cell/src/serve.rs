@@ -296,18 +296,20 @@ async fn serve(
     let (signal, mut signals) = mpsc::unbounded_channel();
     let system = |source| CellError::System { what: "handle signals", source };
     // An error means that the server has already stopped.
-    let end = move || signal.send(()).unwrap_or_default();
+    let end = move |stop| signal.send(stop).unwrap_or_default();
     let access = extra.access.clone();
-    signals::on_end_or_reload(end, move || reload(&access)).map_err(system)?;
+    signals::on_stop_or_reload(end, move || reload(&access)).map_err(system)?;
     let (handle, targets) = (server.handle(), JoinTargets::new(&server, &setup.seeds));
     tokio::select! {
         why = server.ended() => return Err(why.into()),
         () = log_status(handle, targets, setup.expect) => return Err(CellError::Removed),
         _ = signals.recv() => tracing::info!("stopping; interrupt again to end at once"),
     }
+    let second_signal = async { while signals.recv().await == Some(signals::Stop::Gracefully) {} };
     tokio::select! {
         () = stop(server, http_port, redis, pool) => {}
-        _ = signals.recv() => {}
+        // A server acknowledges only what is in the log of a majority, so this loses no data.
+        () = second_signal => tracing::warn!("stopped at once: the cell may have to elect a leader"),
     }
     Ok(())
 }

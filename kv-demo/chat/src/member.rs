@@ -28,8 +28,10 @@ pub(crate) enum Command {
     CheckIo,
     /// The node is about to contact this seed.
     Joining(SocketAddr),
-    /// Drain the lines that were sent, leave and stop. A second command stops at once.
+    /// Drain the lines that were sent, leave and stop. A member that is already leaving ignores this command.
     Leave,
+    /// Stop at once.
+    Abort,
 }
 
 /// Options of a member.
@@ -103,10 +105,10 @@ impl App for Chat {
     fn on_command(&mut self, ctl: &mut Ctl<'_>, command: Command) {
         match (command, &mut self.0) {
             (Command::Leave, Some(room)) if room.stage == Stage::Running => room.drain(ctl),
-            (Command::Leave, _) => ctl.stop(),
+            (Command::Abort, _) => ctl.stop(),
             (Command::Joining(seed), Some(room)) => room.silent_seeds.on_join(ctl.now(), seed),
-            // `on_turn` checks input and output anyway.
-            (Command::CheckIo | Command::Joining(_), _) => {}
+            // `on_turn` checks input and output anyway, and continues a leave.
+            (Command::CheckIo | Command::Leave | Command::Joining(_), _) => {}
         }
     }
 
@@ -161,6 +163,11 @@ impl ChatMember {
             stage: Stage::Running,
             outcome: Ok(()),
         }
+    }
+
+    /// Returns whether the member has stopped before the group had taken over its last lines and its vote.
+    pub(crate) fn is_drain_aborted(&self) -> bool {
+        self.stage != Stage::Announcing
     }
 
     /// Waits until all lines are printed, and returns the result of the chat.

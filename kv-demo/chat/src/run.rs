@@ -85,14 +85,14 @@ pub fn run_as_guest(setup: &ChatSetup, forwards_foreign: bool) -> Result<(), Cha
     };
     // The handler precedes the change of the terminal, which a signal must not leave behind.
     let leave = handle.clone();
-    let on_signal = move || {
-        if leave.send(Command::Leave).is_err() {
+    let on_signal = move |stop| {
+        let command = if stop == signals::Stop::AtOnce { Command::Abort } else { Command::Leave };
+        if leave.send(command).is_err() {
             // The loop has stopped or is stuck, so no leave message can be sent.
-            prompt::restore();
-            std::process::exit(EXIT_INTERRUPTED);
+            exit_interrupted();
         }
     };
-    signals::on_end(on_signal).map_err(system("handle signals"))?;
+    signals::on_stop(on_signal).map_err(system("handle signals"))?;
     let _turn = prompt::TerminalGuard;
     let input = Input::open(wake()).map_err(system("start a thread"))?;
     let printer = LinePrinter::open(wake()).map_err(system("start a thread"))?;
@@ -109,7 +109,21 @@ pub fn run_as_guest(setup: &ChatSetup, forwards_foreign: bool) -> Result<(), Cha
     }
     join_seeds(&mut runtime, node, setup, handle);
     runtime.run().map_err(system("wait for events"))?;
-    runtime.app_mut().0.take().map_or(Ok(()), ChatMember::close)
+    let member = runtime.app_mut().0.take().expect("the member was set before the loop ran");
+    let is_drain_aborted = member.is_drain_aborted();
+    member.close()?;
+    if is_drain_aborted {
+        print_notice(
+            "interrupted before the group had taken over this member's last lines or its vote",
+        );
+        exit_interrupted();
+    }
+    Ok(())
+}
+
+fn exit_interrupted() -> ! {
+    prompt::restore();
+    std::process::exit(EXIT_INTERRUPTED)
 }
 
 fn join_group(

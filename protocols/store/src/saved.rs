@@ -120,7 +120,7 @@ impl Store {
     /// Restores a store from the last record of each key and the last version vector.
     ///
     /// Pass the origin from [`writer`] as `own` only if all of its writes were saved. Otherwise pass a new origin, or
-    /// the store would reuse sequence numbers.
+    /// the store would reuse sequence numbers. Call [`catch_up`](Self::catch_up) before you use the store.
     ///
     /// # Errors
     ///

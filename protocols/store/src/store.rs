@@ -511,9 +511,26 @@ impl Store {
         }
     }
 
+    /// Like [`pass_time`](Self::pass_time), but removes all expired items from the totals, however long that takes.
+    ///
+    /// Call this after restoring a store and setting its budget for tombstones. A restored store has not seen a clock yet,
+    /// so its length and its memory still include every key that has expired.
+    pub fn catch_up(&mut self, now: Now) {
+        self.pass_time(now);
+        while self.continue_expiry() {}
+    }
+
+    /// Removes about a millisecond's worth of expired items from the totals. Returns whether there may be more.
+    ///
+    /// Evict no key while this returns `true`, because [`live_bytes`](Self::live_bytes) is then too high.
+    pub fn continue_expiry(&mut self) -> bool {
+        self.is_expiry_behind = self.expire_due(EXPIRED_MAX);
+        self.is_expiry_behind
+    }
+
     /// Does a small part of long tasks: expiries and writes to many elements.
     pub(crate) fn do_background_work(&mut self) {
-        self.is_expiry_behind = self.expire_due(EXPIRED_MAX);
+        self.continue_expiry();
         if self.has_bulk_step() {
             self.run_bulk_step(None);
         }

@@ -130,7 +130,7 @@ impl Replication {
             None => Store::new(own, LIMITS, seed),
         };
         tombstones.apply(&mut store);
-        store.pass_time(time.into());
+        store.catch_up(time.into());
         let tag = format!("{TAG_PREFIX}{name}");
         let len = u8::try_from(tag.len()).expect("the length of the name was checked");
         let header = [&[VERSION, len], tag.as_bytes()].concat();

@@ -5,12 +5,14 @@
 //!
 //! | module | content |
 //! |---|---|
+//! | [`directory`] | durable changes of directories |
 //! | [`duration`] | durations in Go's format |
 //! | [`escape`] | escaping of untrusted text |
 //! | [`file_limit`] | limit of open files, and so of connections |
 //! | [`password`] | passwords and tokens |
 //! | [`refusal_code`] | codes of HTTP errors |
 
+pub mod directory;
 pub mod duration;
 pub mod escape;
 pub mod file_limit;

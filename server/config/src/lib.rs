@@ -20,6 +20,7 @@
 //! | [`signals`], `parts` | termination signals, and helper processes that survive a killed parent |
 //! | [`names`], [`table`], [`terminal`] | readable names, tables, and escaping of untrusted text on a
 //! terminal |
+//! | [`output_file`] | atomic replacement of backups, reports and key files |
 //! | [`text_file`] | text files in any encoding and with any line ends |
 
 pub mod answers;
@@ -33,6 +34,7 @@ pub mod member_role;
 pub mod membership;
 pub mod names;
 mod node_file;
+pub mod output_file;
 #[cfg(target_os = "linux")]
 pub mod parts;
 pub mod port_diagnosis;

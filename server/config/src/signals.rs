@@ -6,16 +6,34 @@
 //! first of a container.
 
 use std::future::pending;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use std::{io, process, thread};
 
+use tokio::time::Instant;
+
+use crate::output_file;
+
+/// Signals within this time of the first count as the same signal. `timeout` signals both the process and its group, and
+/// some wrappers forward a Ctrl-C that the terminal has sent to their child too.
+const ONE_SIGNAL: Duration = Duration::from_millis(100);
 /// Time for which a server may continue to start after a termination signal, so that it can then stop in order.
 const STARTUP_GRACE: Duration = Duration::from_secs(2);
 /// Exit code of an interrupted command, as usual in shells.
 const EXIT_INTERRUPTED: i32 = 130;
 
 type Handler = Arc<dyn Fn() + Send + Sync>;
+type StopHandler = Arc<dyn Fn(Stop) + Send + Sync>;
+
+/// The way in which a process is asked to stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stop {
+    /// The process should finish its work first. This request can come several times, because one Ctrl-C may also close
+    /// the log's pipe, and a closed terminal sends several hangups.
+    Gracefully,
+    /// The user has sent a second `SIGINT` or `SIGTERM`, and so accepts the loss of unfinished work.
+    AtOnce,
+}
 
 /// The receiver of the signals for which the start-up has installed handlers.
 enum Recipient {
@@ -26,7 +44,7 @@ enum Recipient {
     /// A command that has nothing to clean up yet.
     StartingCommand,
     /// The handlers of the running command.
-    Handlers { end: Handler, reload: Option<Handler> },
+    Handlers { end: StopHandler, reload: Option<Handler> },
 }
 
 static RECIPIENT: Mutex<Recipient> = Mutex::new(Recipient::Nobody);
@@ -47,7 +65,7 @@ pub fn defer_until_handled() -> io::Result<()> {
     cover_startup(server, Some(Arc::new(forward_reload)))
 }
 
-/// Makes a termination signal end the process with code 130, until the next call of [`on_end`].
+/// Makes a termination signal call [`exit_interrupted`], until the next call of [`on_end`].
 ///
 /// # Errors
 ///
@@ -71,24 +89,34 @@ pub fn stop_deferring() {
 fn cover_startup(starting: Recipient, reload: Option<Handler>) -> io::Result<()> {
     let mut recipient = recipient();
     if matches!(*recipient, Recipient::Nobody) {
-        install(&(Arc::new(forward_end) as Handler), reload)?;
+        install(&(Arc::new(forward_end) as StopHandler), reload)?;
         *recipient = starting;
     }
     Ok(())
 }
 
-fn forward_end() {
+/// Exits with code 130, and leaves no unfinished [output file](output_file) behind.
+pub fn exit_interrupted() -> ! {
+    output_file::discard_all_and_exit(EXIT_INTERRUPTED)
+}
+
+/// Asks a server that has called [`defer_until_handled`] to stop gracefully. The request does not count as a signal.
+pub fn request_stop() {
+    forward_end(Stop::Gracefully);
+}
+
+fn forward_end(stop: Stop) {
     let mut recipient = recipient();
     match &mut *recipient {
-        Recipient::Handlers { end, .. } => end(),
-        Recipient::StartingServer { must_end: true, .. } => process::exit(0),
+        Recipient::Handlers { end, .. } => end(stop),
+        Recipient::StartingServer { .. } if stop == Stop::AtOnce => process::exit(0),
         Recipient::StartingServer { must_end, .. } => {
             *must_end = true;
             if thread::Builder::new().spawn(exit_unless_started).is_err() {
                 process::exit(0);
             }
         }
-        Recipient::Nobody | Recipient::StartingCommand => process::exit(EXIT_INTERRUPTED),
+        Recipient::Nobody | Recipient::StartingCommand => exit_interrupted(),
     }
 }
 
@@ -113,6 +141,15 @@ fn forward_reload() {
 ///
 /// If a signal handler or a thread cannot be created.
 pub fn on_end(handler: impl Fn() + Send + Sync + 'static) -> io::Result<()> {
+    on_stop(move |_| handler())
+}
+
+/// Like [`on_end`], and tells the handler whether the user insists.
+///
+/// # Errors
+///
+/// If a signal handler or a thread cannot be created.
+pub fn on_stop(handler: impl Fn(Stop) + Send + Sync + 'static) -> io::Result<()> {
     listen(Arc::new(handler), None)
 }
 
@@ -125,15 +162,27 @@ pub fn on_end_or_reload(
     end: impl Fn() + Send + Sync + 'static,
     reload: impl Fn() + Send + Sync + 'static,
 ) -> io::Result<()> {
-    listen(Arc::new(end), Some(Arc::new(reload)))
+    on_stop_or_reload(move |_| end(), reload)
+}
+
+/// Like [`on_end_or_reload`], and tells `stop` whether the user insists.
+///
+/// # Errors
+///
+/// If a signal handler or a thread cannot be created.
+pub fn on_stop_or_reload(
+    stop: impl Fn(Stop) + Send + Sync + 'static,
+    reload: impl Fn() + Send + Sync + 'static,
+) -> io::Result<()> {
+    listen(Arc::new(stop), Some(Arc::new(reload)))
 }
 
 /// Takes over the signals from the start-up, including deferred ones, or else installs new handlers.
-fn listen(end: Handler, reload: Option<Handler>) -> io::Result<()> {
+fn listen(end: StopHandler, reload: Option<Handler>) -> io::Result<()> {
     let mut recipient = recipient();
     match *recipient {
         Recipient::Nobody | Recipient::Handlers { .. } => return install(&end, reload),
-        Recipient::StartingServer { must_end: true, .. } => end(),
+        Recipient::StartingServer { must_end: true, .. } => end(Stop::Gracefully),
         Recipient::StartingServer { must_reload: true, .. } => reload.iter().for_each(|it| it()),
         Recipient::StartingServer { .. } | Recipient::StartingCommand => {}
     }
@@ -141,7 +190,18 @@ fn listen(end: Handler, reload: Option<Handler>) -> io::Result<()> {
     Ok(())
 }
 
-fn install(end: &Handler, reload: Option<Handler>) -> io::Result<()> {
+/// Returns the handler for the signals that a user sends. Only a repetition of such a signal stops a process at once.
+fn count_signals(end: &StopHandler) -> Handler {
+    let end = Arc::clone(end);
+    let first_at = OnceLock::new();
+    Arc::new(move || {
+        let now = Instant::now();
+        let is_repeated = now > *first_at.get_or_init(|| now) + ONE_SIGNAL;
+        end(if is_repeated { Stop::AtOnce } else { Stop::Gracefully });
+    })
+}
+
+fn install(end: &StopHandler, reload: Option<Handler>) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
     let entered = runtime.enter();
     for (mut signal, handler) in system::handlers(end, reload)? {
@@ -163,27 +223,30 @@ mod system {
 
     use tokio::signal::unix::{Signal, SignalKind, signal};
 
-    use super::Handler;
+    use super::{Handler, Stop, StopHandler, count_signals};
 
     pub(super) fn handlers(
-        end: &Handler,
+        end: &StopHandler,
         reload: Option<Handler>,
     ) -> io::Result<Vec<(Signal, Handler)>> {
         let ignored = ignored(&fs::read_to_string("/proc/self/status").unwrap_or_default());
-        let end_unless_ignored = |kind: SignalKind| {
-            (ignored >> (kind.as_raw_value() - 1) & 1 == 0).then(|| Arc::clone(end))
+        let unless_ignored = |kind: SignalKind, handler: &Handler| {
+            (ignored >> (kind.as_raw_value() - 1) & 1 == 0).then(|| Arc::clone(handler))
         };
+        let counted = count_signals(end);
+        let end = Arc::clone(end);
+        let uncounted: Handler = Arc::new(move || end(Stop::Gracefully));
         let [interrupt, terminate, hangup] =
             [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
-        let on_hangup = match (end_unless_ignored(hangup), reload) {
+        let on_hangup = match (unless_ignored(hangup, &uncounted), reload) {
             (Some(end), Some(reload)) if has_terminal() => {
                 Some(Arc::new(move || if has_terminal() { reload() } else { end() }) as Handler)
             }
             (end, reload) => reload.or(end),
         };
         let all = [
-            (interrupt, end_unless_ignored(interrupt)),
-            (terminate, end_unless_ignored(terminate)),
+            (interrupt, unless_ignored(interrupt, &counted)),
+            (terminate, unless_ignored(terminate, &counted)),
             (hangup, on_hangup),
         ];
         all.into_iter()
@@ -210,10 +273,13 @@ mod system {
 
     use tokio::signal::windows::{CtrlC, ctrl_c};
 
-    use super::Handler;
+    use super::{Handler, StopHandler, count_signals};
 
-    pub(super) fn handlers(end: &Handler, _: Option<Handler>) -> io::Result<[(CtrlC, Handler); 1]> {
-        Ok([(ctrl_c()?, end.clone())])
+    pub(super) fn handlers(
+        end: &StopHandler,
+        _: Option<Handler>,
+    ) -> io::Result<[(CtrlC, Handler); 1]> {
+        Ok([(ctrl_c()?, count_signals(end))])
     }
 }
 

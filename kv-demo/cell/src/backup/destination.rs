@@ -1,11 +1,10 @@
 //! The destination of a backup, which is a file, a pipe or standard output. Backups of cells and of nodes share this code.
 
-use std::fs::{self, OpenOptions};
 use std::io::{self, BufWriter, Read, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
+use kv_config::output_file::{self, Readers};
 use kv_config::terminal::{escape_json, tell};
-use rumormill_host::storage;
 use serde_json::json;
 
 use super::BackupError;
@@ -29,30 +28,8 @@ pub(super) fn save(
     if is_standard_stream(path) {
         return write_buffered(&mut io::stdout().lock()).map_err(BackupError::Incomplete);
     }
-    // A pipe or a device must get the bytes itself. Replacing it by a file would destroy it for all programs.
-    let written = if fs::metadata(path).is_ok_and(|it| !it.is_file() && !it.is_dir()) {
-        OpenOptions::new().write(true).open(path).and_then(|mut pipe| write_buffered(&mut pipe))
-    } else {
-        follow_links(path)
-            .and_then(|path| storage::replace_private_file(&path, |file| write_buffered(file)))
-            .map(drop)
-    };
-    written.map_err(|reason| BackupError::NotWritten(path.to_owned(), reason))
-}
-
-/// Returns the file to which a symbolic link points, so that a backup replaces that file and not the link.
-///
-/// Unlike with [`fs::canonicalize`], the file need not exist yet.
-fn follow_links(path: &Path) -> io::Result<PathBuf> {
-    /// Maximum length of a chain of links, as in Linux.
-    const LINKS_MAX: usize = 40;
-    let mut path = path.to_owned();
-    for _ in 0..=LINKS_MAX {
-        let Ok(target) = fs::read_link(&path) else { return Ok(path) };
-        path.pop();
-        path.push(target);
-    }
-    Err(io::Error::other("the symbolic links form a loop"))
+    output_file::replace(path, Readers::Owner, |file| write_buffered(file))
+        .map_err(|reason| BackupError::NotWritten(path.to_owned(), reason))
 }
 
 /// Prints a line about a finished backup: on standard error if the backup itself has gone to standard output.

@@ -310,7 +310,7 @@ pub(super) fn read_json<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T
 pub(super) fn write_record(dir: &Path, record: &RunRecord) -> Result<(), RunError> {
     let path = run_file_path(dir);
     let text = serde_json::to_string_pretty(record).map_err(FileError::at(&path))?;
-    Ok(fs::write(&path, text).map_err(FileError::at(path))?)
+    Ok(crate::report::write_file(&path, &text).map_err(FileError::at(path))?)
 }
 
 pub(super) fn trace_paths(dir: &Path, run: &Run) -> impl Iterator<Item = PathBuf> {

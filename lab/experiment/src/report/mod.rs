@@ -26,6 +26,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use clap::{Args as _, Command, FromArgMatches as _};
+use kv_config::output_file::{self, Readers};
 use kv_config::text_file::{self, BadText};
 use kv_config::{Overrides, Preset};
 use serde::{Deserialize, Serialize};
@@ -271,21 +272,8 @@ fn read_json<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, ReportErr
 ///
 /// [`ReportError::Unwritable`] if the file could not be written.
 pub fn write_file(path: &Path, text: &str) -> Result<(), ReportError> {
-    // The process id separates two experiments that write into one folder.
-    let mut name = path.file_name().unwrap_or_default().to_owned();
-    name.push(format!(".{}.tmp", std::process::id()));
-    let neighbor = path.with_file_name(name);
-    let write = || {
-        let mut file = File::create(&neighbor)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&neighbor, path)
-    };
-    write().map_err(|reason| {
-        // Errors are ignored, as there is no way to remove the temporary file.
-        let _ = fs::remove_file(&neighbor);
-        ReportError::Unwritable { path: path.to_owned(), reason }
-    })
+    output_file::replace(path, Readers::Default, |file| file.write_all(text.as_bytes()))
+        .map_err(|reason| ReportError::Unwritable { path: path.to_owned(), reason })
 }
 
 /// Returns the value shared by all items. `None` if they differ, or if there are none.

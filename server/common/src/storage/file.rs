@@ -14,6 +14,7 @@ use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::Path;
 
+pub use rumormill_basics::directory::sync_parent;
 use thiserror::Error;
 
 /// Size in bytes of the blocks that a disk loses as a whole.
@@ -146,27 +147,6 @@ fn sync_and_discard(file: File) -> io::Result<File> {
     Ok(file)
 }
 
-/// Syncs the directory that contains `path`. Without that, a crash of the machine may undo the creation or the renaming
-/// of `path`.
-///
-/// # Errors
-///
-/// I/O errors of the system. A directory that cannot be synced at all, as on some network file systems or without the
-/// permission to list it, is no error.
-pub fn sync_parent(path: &Path) -> io::Result<()> {
-    use io::ErrorKind::{InvalidInput, PermissionDenied, Unsupported};
-    if cfg!(not(unix)) {
-        return Ok(());
-    }
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    match File::open(parent.unwrap_or(Path::new("."))).and_then(|parent| parent.sync_all()) {
-        Err(error) if matches!(error.kind(), InvalidInput | PermissionDenied | Unsupported) => {
-            Ok(())
-        }
-        synced => synced,
-    }
-}
-
 /// Creates a directory and its missing ancestors, and syncs each new one into its parent.
 ///
 /// # Errors
@@ -181,6 +161,9 @@ pub fn create_directory(path: &Path) -> io::Result<()> {
 
 /// Atomically replaces a file, with access for its owner only. After a crash, either the old or the new file is there,
 /// complete.
+///
+/// The file must lie in a data directory that this process has locked. The temporary file has a fixed name, so two writers
+/// would damage each other's work. Commands use `kv_config::output_file` instead.
 ///
 /// # Errors
 ///

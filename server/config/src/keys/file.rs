@@ -10,6 +10,7 @@ use thiserror::Error;
 use zeroize::Zeroizing;
 
 use super::{Form, KeyTextError, parse, to_text};
+use crate::output_file::{self, Readers};
 use crate::secret::{is_missing, no_such_file};
 use crate::text_file::{self, TextError};
 
@@ -191,22 +192,12 @@ impl KeyFile {
 
     /// Writes a new file beside the old one, and moves it into place once all of it is on disk.
     fn write(&self, text: &str, permissions: Option<Permissions>) -> Result<(), KeyFileError> {
-        let not_written = |reason| KeyFileError::NotWritten { path: self.path.clone(), reason };
-        let (Some(folder), Some(name)) = (self.path.parent(), self.path.file_name()) else {
-            return Err(not_written(io::ErrorKind::InvalidInput.into()));
+        let write = |file: &mut File| {
+            file.write_all(text.as_bytes())?;
+            permissions.map_or(Ok(()), |permissions| file.set_permissions(permissions))
         };
-        let new = format!(".{}.{}.new", name.to_string_lossy(), std::process::id());
-        let new = folder.join(new);
-        // A crash may have left a file of this name, written by a process with the same id.
-        let _ = fs::remove_file(&new);
-        let written = write_whole(&new, text, permissions).and_then(|()| {
-            fs::rename(&new, &self.path)?;
-            sync_folder(folder)
-        });
-        if written.is_err() {
-            let _ = fs::remove_file(&new);
-        }
-        written.map_err(not_written)
+        output_file::replace(&self.path, Readers::Owner, write)
+            .map_err(|reason| KeyFileError::NotWritten { path: self.path.clone(), reason })
     }
 }
 
@@ -249,31 +240,6 @@ fn text_of(ring: &Keyring, form: Form, comments: &str) -> Zeroizing<String> {
         }
     }
     text
-}
-
-fn write_whole(path: &Path, text: &str, permissions: Option<Permissions>) -> io::Result<()> {
-    let mut options = File::options();
-    options.write(true).create_new(true);
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let mut file = options.open(path)?;
-    file.write_all(text.as_bytes())?;
-    if let Some(permissions) = permissions {
-        file.set_permissions(permissions)?;
-    }
-    file.sync_all()
-}
-
-/// Without this, a power cut may undo the rename.
-#[cfg(unix)]
-fn sync_folder(folder: &Path) -> io::Result<()> {
-    File::open(folder)?.sync_all()
-}
-
-#[cfg(not(unix))]
-#[allow(clippy::unnecessary_wraps, reason = "it can fail elsewhere")]
-const fn sync_folder(_: &Path) -> io::Result<()> {
-    Ok(())
 }
 
 fn warnings(path: &Path, metadata: &fs::Metadata, text: &str) -> Vec<String> {
@@ -428,20 +394,14 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_write_that_fails_leaves_the_file_as_it_was() {
+    fn a_write_that_fails_is_reported_and_can_be_repeated() {
         let dir = Dir::new();
         let path = dir.file(&text(&[1]));
         let (file, before, _) = KeyFile::open(&path).unwrap();
-        // A folder in place of the new file can neither be removed nor written.
-        let new = dir.0.join(format!(".keys.{}.new", std::process::id()));
-        fs::create_dir(&new).unwrap();
+        fs::remove_dir_all(&dir.0).unwrap();
         let refused = file.replace(&before, &ring(&[1, 2])).unwrap_err();
         assert!(refused.to_string().contains("the keys stay as they are"), "{refused}");
-        assert_eq!(read(&path), before);
-        // Files left behind by a crash do no harm.
-        fs::remove_dir(&new).unwrap();
-        fs::write(&new, "AAA").unwrap();
-        assert_eq!(read(&path), before);
+        fs::create_dir(&dir.0).unwrap();
         file.replace(&before, &ring(&[1, 2])).unwrap();
         assert_eq!(dir.names(), ["keys"]);
     }

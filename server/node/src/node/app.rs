@@ -23,7 +23,7 @@ use super::election::Elector;
 use super::http::{HttpState, change_keys};
 use super::joins::Joins;
 use super::leader;
-use super::leave::{Leave, LeaveReport};
+use super::leave::{Ending, Leave, LeaveReport};
 use super::name_conflicts::{self, NameConflicts};
 use super::route_log::RouteLog;
 use super::seeds;
@@ -376,13 +376,22 @@ impl KvApp {
 
     fn leave(&mut self, ctl: &mut Ctl<'_>) {
         if self.leave.has_begun() {
-            ctl.stop();
             return;
         }
         self.leave.begin(ctl.now());
-        tracing::info!("leaving the cluster; interrupt again to end at once");
+        tracing::info!("leaving the cluster; a second signal ends the node at once");
         self.store_service.start_handoff(ctl.now());
         self.directory.leave();
+    }
+
+    fn abort_leave(&mut self, ctl: &mut Ctl<'_>) {
+        self.leave(ctl);
+        tracing::warn!("a second signal has aborted the leave");
+        ctl.act(self.key, |node, now| self.leave.abort(node, now));
+    }
+
+    pub(super) fn ending(&self, node: &Node) -> Ending {
+        self.leave.ending(node)
     }
 
     fn continue_drain(&mut self, ctl: &mut Ctl<'_>) {
@@ -420,9 +429,7 @@ impl KvApp {
 
     fn leave_and_reply(&mut self, ctl: &mut Ctl<'_>, reply: oneshot::Sender<LeaveReport>) {
         self.leave.add_reply(reply);
-        if !self.leave.has_begun() {
-            self.leave(ctl);
-        }
+        self.leave(ctl);
     }
 
     fn on_left(&mut self, ctl: &mut Ctl<'_>) {
@@ -562,6 +569,7 @@ impl KvApp {
                 let _ = reply.send(self.forget(ctl, &name));
             }
             Command::Leave => self.leave(ctl),
+            Command::AbortLeave => self.abort_leave(ctl),
             Command::LeaveAndReply { reply } => self.leave_and_reply(ctl, reply),
             Command::SetKeys { ring, reply } => {
                 ctl.act(key, |node, _| *node.keyring_mut() = ring);

@@ -72,8 +72,10 @@ pub(crate) enum Command {
         /// Receives whether there was such a member.
         reply: oneshot::Sender<bool>,
     },
-    /// Leaves the cluster gracefully and stops. A second `Leave` stops at once.
+    /// Leaves the cluster gracefully and stops. A node that is already leaving ignores this command.
     Leave,
+    /// Ends the leave at once, and reports what the node gives up.
+    AbortLeave,
     /// Leaves the cluster gracefully and stops.
     LeaveAndReply {
         /// Receives the outcome once the leave message has been sent.

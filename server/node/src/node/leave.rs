@@ -16,11 +16,21 @@ use crate::resp::Clients;
 /// Interval at which a node that lacks an heir contacts the nodes that could become one.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The way in which a node has stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ending {
+    /// The leave has run its course, or was aborted when it had nothing more to hand over.
+    Left,
+    /// A second signal has made the node give up keys or messages that it had acknowledged.
+    AbortedWithLosses,
+}
+
 /// The limit and the progress of a node's leave.
 #[derive(Debug)]
 pub(super) struct Leave {
     limit: Duration,
     step: Step,
+    is_aborted: bool,
     search_at: Instant,
     /// Requests that wait for the report.
     replies: Vec<oneshot::Sender<LeaveReport>>,
@@ -41,6 +51,7 @@ impl Leave {
         Self {
             limit: limit.unwrap_or(LEAVE_LIMIT),
             step: Step::Staying,
+            is_aborted: false,
             search_at: Instant::ZERO,
             replies: Vec::new(),
         }
@@ -52,6 +63,25 @@ impl Leave {
 
     pub(super) const fn begin(&mut self, now: Instant) {
         self.step = Step::Draining { since: now };
+    }
+
+    /// Takes away the remaining time of a leave that has begun, so that the leave ends in this turn with its usual report.
+    pub(super) fn abort(&mut self, node: &mut Node, now: Instant) {
+        self.is_aborted = true;
+        self.limit = Duration::ZERO;
+        node.shorten_leave(now, Duration::ZERO);
+    }
+
+    /// Returns how the node has stopped.
+    pub(super) fn ending(&self, node: &Node) -> Ending {
+        let has_losses = self.report(node).is_some_and(|report| report.has_losses());
+        if self.is_aborted && has_losses { Ending::AbortedWithLosses } else { Ending::Left }
+    }
+
+    /// Returns the outcome of the leave, or `None` before the end of the drain.
+    fn report(&self, node: &Node) -> Option<LeaveReport> {
+        let Step::Announcing(report) = self.step else { return None };
+        Some(LeaveReport { gossip: node.abandoned(), ..report })
     }
 
     /// Registers a request that gets the report when the node has left.
@@ -100,11 +130,10 @@ impl Leave {
 
     /// Logs what the leave has achieved and given up, and answers the waiting requests. Call this on `LeaveDone`.
     pub(super) fn finish(&mut self, node: &Node) {
-        let Step::Announcing(report) = self.step else {
+        let Some(report) = self.report(node) else {
             debug_assert!(false, "the gossip layer leaves only after the drain");
             return;
         };
-        let report = LeaveReport { gossip: node.abandoned(), ..report };
         if report.has_losses() {
             tracing::warn!("the node has left the cluster: {report}");
         } else {

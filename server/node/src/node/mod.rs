@@ -39,7 +39,7 @@ use kv_config::answers::HostFault;
 use kv_config::keys::{KeyManager, KeyStore};
 use kv_config::names;
 use kv_config::settings::core_mode;
-use kv_config::signals;
+use kv_config::signals::{self, Stop};
 use rumormill::{Instant, Node, NodeName, Params};
 use rumormill_group::votes::Ballot;
 use rumormill_host::log_output::LogOutput;
@@ -64,6 +64,7 @@ pub use election::Candidacy;
 pub use http::http_routes;
 pub use kv_config::membership::CHANGES_MAX;
 pub use kv_node_shared::{Arrival, Observer, Wall, wall, wall_before};
+pub use leave::Ending;
 pub use rumormill_group::election::Algorithm;
 pub use setup::{ExtraSettings, NodeError, NodeSetup, Storage};
 
@@ -113,8 +114,22 @@ pub fn run_with_extra(
     setup: &NodeSetup,
     storage: &Storage,
     extra: &ExtraSettings,
-    mut observer: Option<Box<dyn Observer>>,
+    observer: Option<Box<dyn Observer>>,
 ) -> Result<(), NodeError> {
+    run_to_end(setup, storage, extra, observer).map(drop)
+}
+
+/// Like [`run_with_extra`], and returns how the node has stopped.
+///
+/// # Errors
+///
+/// [`NodeError`] if the node cannot start or polling fails.
+pub fn run_to_end(
+    setup: &NodeSetup,
+    storage: &Storage,
+    extra: &ExtraSettings,
+    mut observer: Option<Box<dyn Observer>>,
+) -> Result<Ending, NodeError> {
     setup.hints.iter().for_each(|hint| tracing::warn!("{hint}"));
     let (params, key_store) = open_keys(setup, storage, extra)?;
     check::check_tags(setup, params.clone())?;
@@ -135,7 +150,7 @@ pub fn run_with_extra(
         observer.on_start(wall(), node, setup.trace_name.as_ref().unwrap_or(&name));
     }
     let OpenedStore { mut store_service, members, vote } = open_store(node, storage, &handle)?;
-    store_service.configure_tombstones(extra.tombstone_time, extra.tombstone_memory);
+    store_service.start(now, extra.tombstone_time, extra.tombstone_memory);
     let elector =
         setup.election.clone().map(|election| join_election(node, now, storage, election, &vote));
     let elector = elector.transpose()?;
@@ -185,10 +200,11 @@ pub fn run_with_extra(
     if let Some(observer) = runtime.app_mut().observer() {
         observer.on_end();
     }
+    let ending = runtime.app().0.as_ref().map_or(Ending::Left, |app| app.ending(runtime.node(key)));
     // Closes the reply channels of pending requests.
     drop(runtime);
     http_server.into_iter().for_each(HttpServer::close);
-    ended.map_err(|source| NodeError::System { what: "wait for events", source })
+    ended.map(|()| ending).map_err(|source| NodeError::System { what: "wait for events", source })
 }
 
 /// Opens the store of the node's keys. Returns the node's parameters, with the keys that it had when it stopped.
@@ -249,6 +265,14 @@ struct LastVote {
     may_be_outdated: bool,
 }
 
+/// Sends a command to the event loop. The queue is full only briefly, because the loop drains it or has stopped.
+fn send_when_room(handle: &Handle<Command>, mut command: Command) {
+    while let Err(HandleError::Full(returned)) = handle.send(command) {
+        command = returned;
+        std::thread::yield_now();
+    }
+}
+
 fn open_store(
     node: &Node,
     storage: &Storage,
@@ -256,11 +280,7 @@ fn open_store(
 ) -> Result<OpenedStore, NodeError> {
     let handle = handle.clone();
     let on_synced = move |number, fault: Option<io::ErrorKind>| {
-        let fault = fault.map(HostFault::of_disk);
-        // The queue is full only briefly: the loop drains it or has stopped.
-        while matches!(handle.send(Command::Saved(number, fault)), Err(HandleError::Full(_))) {
-            std::thread::yield_now();
-        }
+        send_when_room(&handle, Command::Saved(number, fault.map(HostFault::of_disk)));
     };
     let open = |folder: &PathBuf| Disk::open(folder, storage.fsync, on_synced);
     let disk = storage.data_dir.as_ref().map(open).transpose()?;
@@ -357,10 +377,21 @@ fn serve_dns(
 }
 
 fn handle_signals(handle: Handle<Command>, state: &HttpState) -> Result<(), NodeError> {
-    let on_signal = move || {
-        if handle.send(Command::Leave).is_err() {
-            // The loop is stuck or has stopped, so a graceful leave is impossible.
-            std::process::exit(130);
+    let on_signal = move |stop| match stop {
+        Stop::Gracefully => {
+            // A thread waits for room in the queue, because the handler must stay free for a second signal.
+            if let Err(HandleError::Full(command)) = handle.send(Command::Leave) {
+                let handle = handle.clone();
+                std::thread::spawn(move || send_when_room(&handle, command));
+            }
+        }
+        Stop::AtOnce => {
+            if handle.send(Command::AbortLeave).is_err() {
+                tracing::warn!(
+                    "stopped at once while the node was overloaded or writing to its disk: the last writes may be lost"
+                );
+                signals::exit_interrupted();
+            }
         }
     };
     let (agent, access) = (state.agent.clone(), state.access.clone());
@@ -370,7 +401,7 @@ fn handle_signals(handle: Handle<Command>, state: &HttpState) -> Result<(), Node
             tracing::warn!(%error, "the files of --services cannot be reloaded");
         }
     };
-    signals::on_end_or_reload(on_signal, reload)
+    signals::on_stop_or_reload(on_signal, reload)
         .map_err(|source| NodeError::System { what: "handle signals", source })
 }
 

@@ -113,8 +113,9 @@ impl StoreService {
         })
     }
 
-    /// Applies the settings that decide how long tombstones stay. `None` selects the default.
-    pub(super) fn configure_tombstones(&mut self, time: Option<Duration>, budget: Option<usize>) {
+    /// Applies the settings that decide how long tombstones stay, where `None` selects the default, and starts the
+    /// store's clock.
+    pub(super) fn start(&mut self, now: Instant, time: Option<Duration>, budget: Option<usize>) {
         let store = self.replica.store_mut();
         if let Some(time) = time {
             store.set_tombstone_time_ms(u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
@@ -123,6 +124,7 @@ impl StoreService {
         if let Some(bytes) = budget.or(thesis_budget) {
             store.set_tombstone_budget(bytes);
         }
+        store.catch_up(store_time(now));
     }
 
     // ── For clients ─────────────────────────────────────────────────────────────────────────────

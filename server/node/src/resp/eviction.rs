@@ -17,7 +17,9 @@ pub(super) fn evict_if_full(env: &mut CommandEnv<'_>, needs_memory: bool) {
     if !may_write {
         return;
     }
-    let mut has_room = env.replica.store().live_bytes() < memory.max;
+    let store = env.replica.store_mut();
+    // After many keys have expired at once, the store still counts some of them. They must go before any live key does.
+    let mut has_room = store.live_bytes() < memory.max || store.continue_expiry();
     if !has_room {
         let random = env.shared.random_seed() ^ env.replica.store().last_write();
         has_room = memory.clear(&mut Candidates { env, random });

@@ -242,3 +242,18 @@ fn a_move_on_a_full_node_loses_no_data() {
         fixture.check(&[("EXISTS text moved", ":1"), ("EXISTS from to", ":1")]);
     }
 }
+
+#[test]
+fn keys_that_have_expired_together_cause_no_eviction() {
+    let mut fixtures = [small_cache("a", "allkeys-lru"), Fixture::named("b")];
+    for number in 0..20_000 {
+        fixtures[1].send(&format!("SET brief:{number} v PX 100"));
+    }
+    fixtures[1].send("SET lasting v");
+    Fixture::exchange(&mut fixtures);
+    let [full, _] = &mut fixtures;
+    assert!(full.replica.store().live_bytes() > 2 * MAX);
+    full.advance_ms(200);
+    full.check(&[("GET lasting", "$1 v")]);
+    assert_eq!(full.shared.evicted_keys, 0);
+}

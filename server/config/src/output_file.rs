@@ -1,0 +1,217 @@
+//! Replaces files that several processes may write at the same time, such as backups, reports and key files.
+//!
+//! Each writer fills a temporary file of its own beside the target, and renames that file once it is on disk. If cron
+//! starts backup B while backup A still runs, the target is therefore always the old backup, all of A, or all of B.
+//!
+//! A killed writer leaves its temporary file behind, and the next writer into that directory removes the file. A writer
+//! holds a lock on its temporary file, which shows that the writer still runs. Some network file systems do not share locks
+//! between machines, so the file's name also identifies the running kernel that keeps the lock.
+
+use std::fs::{self, DirEntry, File, TryLockError};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// The start and the end of the name of every temporary file. The name omits the target, so that backups with the date in
+/// their names also clean up after each other.
+const PREFIX: &str = ".rumormill-";
+const SUFFIX: &str = ".unfinished";
+/// Time without a write after which a temporary file counts as abandoned if its lock proves nothing. Every download has
+/// timed out long before.
+const ABANDONED_AFTER: Duration = Duration::from_secs(24 * 3_600);
+/// Maximum length of a chain of symbolic links, as in Linux.
+const LINKS_MAX: usize = 40;
+
+/// The temporary files that this process is writing.
+static UNFINISHED: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
+
+fn unfinished() -> MutexGuard<'static, Vec<PathBuf>> {
+    UNFINISHED.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The users who may read a new file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Readers {
+    /// Only the file's owner.
+    Owner,
+    /// Everybody whom the umask allows.
+    Default,
+}
+
+/// Replaces the file at `path`, or the file to which a symbolic link there points. A pipe or a device is written directly.
+///
+/// # Errors
+///
+/// Errors of `write` and of the system. The old file is unchanged, unless only the final sync of the directory has failed.
+pub fn replace(
+    path: &Path,
+    readers: Readers,
+    write: impl FnOnce(&mut File) -> io::Result<()>,
+) -> io::Result<()> {
+    // Replacing a pipe or a device by a file would destroy it for all programs.
+    if fs::metadata(path).is_ok_and(|it| !it.is_file() && !it.is_dir()) {
+        return write(&mut File::options().write(true).open(path)?);
+    }
+    let path = follow_links(path)?;
+    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    let directory = directory.unwrap_or(Path::new("."));
+    let own_prefix = own_prefix()?;
+    // The clean-up comes first, because abandoned files may have filled the disk.
+    remove_abandoned(directory, &own_prefix);
+    let mut temporary = TemporaryFile::create(directory, &own_prefix, readers)?;
+    write(&mut temporary.file)?;
+    temporary.file.sync_all()?;
+    fs::rename(&temporary.path, &path)?;
+    rumormill_basics::directory::sync_parent(&path)
+}
+
+/// Removes the temporary files of this process, and exits. Signal handlers need this, because an exit runs no destructors.
+pub(crate) fn discard_all_and_exit(code: i32) -> ! {
+    // The list stays locked, so that no other thread can create a further file.
+    let paths = unfinished();
+    for path in paths.iter() {
+        let _ = fs::remove_file(path);
+    }
+    std::process::exit(code)
+}
+
+/// Returns the file to which a symbolic link points. Unlike with [`fs::canonicalize`], the file need not exist yet.
+fn follow_links(path: &Path) -> io::Result<PathBuf> {
+    let mut path = path.to_owned();
+    for _ in 0..=LINKS_MAX {
+        let Ok(target) = fs::read_link(&path) else { return Ok(path) };
+        path.pop();
+        path.push(target);
+    }
+    Err(io::Error::other("the symbolic links form a loop"))
+}
+
+/// Returns the start of the names of those temporary files whose locks this process is sure to see.
+fn own_prefix() -> io::Result<String> {
+    // Without a boot id, no other process is known to share our locks.
+    let kernel = fs::read_to_string("/proc/sys/kernel/random/boot_id").or_else(|_| random_id())?;
+    Ok(format!("{PREFIX}{}-", kernel.trim()))
+}
+
+fn random_id() -> io::Result<String> {
+    Ok(format!("{:016x}", u64::from_be_bytes(rumormill_mio::entropy()?)))
+}
+
+/// Removes the temporary files of killed writers. Errors are ignored, because such a file may belong to another user.
+fn remove_abandoned(directory: &Path, own_prefix: &str) {
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+        let _ = remove_if_abandoned(&entry, own_prefix);
+    }
+}
+
+fn remove_if_abandoned(entry: &DirEntry, own_prefix: &str) -> io::Result<()> {
+    let name = entry.file_name();
+    let name = name.to_string_lossy();
+    if !(name.starts_with(PREFIX) && name.ends_with(SUFFIX) && entry.file_type()?.is_file()) {
+        return Ok(());
+    }
+    let file = File::open(entry.path())?;
+    let is_abandoned = match file.try_lock_shared() {
+        Err(TryLockError::WouldBlock) => false,
+        Ok(()) if name.starts_with(own_prefix) => true,
+        // The writer may run on a machine whose locks we cannot see, or the file system has no locks.
+        _ => file.metadata()?.modified()?.elapsed().is_ok_and(|age| age > ABANDONED_AFTER),
+    };
+    if is_abandoned { fs::remove_file(entry.path()) } else { Ok(()) }
+}
+
+/// A locked file that is removed when it is dropped, unless it has been renamed.
+struct TemporaryFile {
+    path: PathBuf,
+    file: File,
+}
+
+impl TemporaryFile {
+    fn create(directory: &Path, own_prefix: &str, readers: Readers) -> io::Result<Self> {
+        let mut options = File::options();
+        options.write(true).create_new(true);
+        if readers == Readers::Owner {
+            #[cfg(unix)]
+            std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+        }
+        loop {
+            let path = directory.join(format!("{own_prefix}{}{SUFFIX}", random_id()?));
+            let mut paths = unfinished();
+            let file = options.open(&path)?;
+            paths.push(path.clone());
+            drop(paths);
+            let temporary = Self { path, file };
+            // Until we have the lock, another writer can take the file for abandoned. We then start again with a new file.
+            let is_taken = matches!(temporary.file.try_lock(), Err(TryLockError::WouldBlock));
+            if !is_taken && temporary.path.try_exists()? {
+                return Ok(temporary);
+            }
+        }
+    }
+}
+
+impl Drop for TemporaryFile {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(&self.path);
+        unfinished().retain(|path| *path != self.path);
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::io::Write as _;
+    use std::time::SystemTime;
+
+    use super::*;
+
+    fn new_directory() -> PathBuf {
+        let path = std::env::temp_dir().join(format!("rumormill-output-{}", random_id().unwrap()));
+        fs::create_dir(&path).unwrap();
+        path
+    }
+
+    #[test]
+    fn overlapping_writers_each_put_a_whole_file_in_place() {
+        let directory = new_directory();
+        let path = directory.join("backup");
+        let first = |file: &mut File| {
+            file.write_all(b"the ")?;
+            replace(&path, Readers::Owner, |file| file.write_all(b"the second"))?;
+            replace(&path, Readers::Owner, |_| Err(io::ErrorKind::StorageFull.into())).unwrap_err();
+            assert_eq!(fs::read(&path)?, b"the second");
+            file.write_all(b"first")
+        };
+        replace(&path, Readers::Owner, first).unwrap();
+        assert_eq!(fs::read(&path).unwrap(), b"the first");
+        assert_eq!(fs::read_dir(&directory).unwrap().count(), 1);
+        fs::remove_dir_all(directory).unwrap();
+    }
+
+    #[test]
+    fn only_the_files_of_writers_that_have_ended_are_removed() {
+        let directory = new_directory();
+        let here = format!("{}1{SUFFIX}", own_prefix().unwrap());
+        let elsewhere = format!("{PREFIX}elsewhere-1{SUFFIX}");
+        for (name, is_old, is_locked, stays) in [
+            (here.as_str(), false, false, false),
+            (&here, true, true, true),
+            (&elsewhere, false, false, true),
+            (&elsewhere, true, true, true),
+            (&elsewhere, true, false, false),
+            ("backup.new", true, false, true),
+        ] {
+            let path = directory.join(name);
+            let file = File::create_new(&path).unwrap();
+            if is_old {
+                file.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+            }
+            if is_locked {
+                file.lock().unwrap();
+            }
+            replace(&directory.join("backup"), Readers::Owner, |_| Ok(())).unwrap();
+            assert_eq!(fs::remove_file(path).is_ok(), stays, "{name} {is_old} {is_locked}");
+        }
+        fs::remove_dir_all(directory).unwrap();
+    }
+}
