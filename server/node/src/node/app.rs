@@ -1,4 +1,4 @@
-//! The application on the node's event loop: dispatches events, commands and loop iterations to the node's parts.
+//! The logic of a node, which dispatches events, commands and turns to the node's parts. It needs no socket or thread.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -14,17 +14,18 @@ use kv_node_shared::{Arrival, Observer, wall, wall_before};
 use rumormill::wire::stream::StreamError;
 use rumormill::{Event, Fact, Instant, Member, Node, SEEDS_MAX};
 use rumormill_host::throttle::Throttle;
-use rumormill_mio::{Ctl, LookupJob, NodeKey, SeedChanges, SeedNames, spawn_lookup};
+use rumormill_mio::{RuntimeStats, SeedChanges, SeedNames};
 use tokio::sync::oneshot;
 
 use super::command::Command;
 use super::directory::Directory;
 use super::election::Elector;
-use super::http::{HttpState, change_keys};
+use super::host::{Host, Time};
 use super::joins::Joins;
 use super::leader;
 use super::leave::{Ending, Leave, LeaveReport};
 use super::name_conflicts::{self, NameConflicts};
+use super::restore::RestoredNode;
 use super::route_log::RouteLog;
 use super::seeds;
 use super::snapshot::NodeSnapshot;
@@ -33,23 +34,36 @@ use super::store_service::StoreService;
 use super::watchers::{Watchers, version_text};
 use super::write::{PendingWrites, ThrottledWrites, WriteRejection, WriteRequest};
 use crate::channels::NAMES;
-use crate::resp::Clients;
+use crate::resp::{Clients, StoreAccess};
 
 /// Bytes of throttled HTTP writes after which no further one is applied in the same turn.
 const RESUMED_BYTES_MAX: usize = 256 << 10;
 
+/// The settings of a node, apart from those of its store and its election.
+pub(super) struct AppSettings {
+    pub(super) host: Box<dyn Host>,
+    pub(super) seeds: Vec<SocketAddr>,
+    pub(super) seed_names: SeedNames,
+    pub(super) random_seed: u64,
+    pub(super) uses_steady_view: bool,
+    pub(super) leave_timeout: Option<Duration>,
+}
+
+/// The logic of a node.
+///
+/// After each batch of events and commands, call [`begin_turn`](Self::begin_turn), [`replicate`](Self::replicate) and
+/// [`end_turn`](Self::end_turn). Then send the node's outputs, and call [`answer_writes`](Self::answer_writes). Stop after
+/// the event `LeaveDone`.
 #[derive(Debug)]
 pub(crate) struct KvApp {
-    key: NodeKey,
+    host: Box<dyn Host>,
     store_service: StoreService,
-    directory: Directory,
-    /// Needed to apply key changes requested by Serf agents.
-    http_state: HttpState,
+    pub(super) directory: Directory,
     /// `None` if the node takes no part in an election.
-    pub(super) elector: Option<Elector>,
+    elector: Option<Elector>,
     /// Requests waiting for a change of leader.
     leader_watchers: leader::LeaderWatchers,
-    /// The Redis port, if enabled.
+    /// The Redis port, if enabled. The caller serves its sockets between the steps of a turn.
     pub(super) clients: Option<Clients>,
     pub(super) observer: Option<Box<dyn Observer>>,
     /// HTTP writes that have not been answered yet.
@@ -65,7 +79,7 @@ pub(crate) struct KvApp {
     /// True if a seed has answered in this turn, so that the other addresses of its name may need no further attempts.
     has_seed_answered: bool,
     /// Seeds that were given as addresses; they are retried indefinitely.
-    pub(super) seeds: Vec<SocketAddr>,
+    seeds: Vec<SocketAddr>,
     silent_seeds: SilentSeeds,
     joins: Joins,
     startup: Startup,
@@ -75,21 +89,29 @@ pub(crate) struct KvApp {
 }
 
 impl KvApp {
-    pub(super) fn new(
-        key: NodeKey,
-        store_service: StoreService,
-        directory: Directory,
-        http_state: HttpState,
-        seed_names: SeedNames,
-        startup: Startup,
-        leave: Leave,
+    /// Starts the node's parts, and contacts the seeds and the members of the last run.
+    pub(super) fn start(
+        node: &mut Node,
+        time: Time,
+        restored: RestoredNode,
+        settings: AppSettings,
     ) -> Self {
+        let RestoredNode { started_at, mut store_service, members, elector } = restored;
+        let AppSettings { host, seeds, seed_names, random_seed, uses_steady_view, leave_timeout } =
+            settings;
+        node.join(time.now, &seeds);
+        // Each member is tried once, because a member that has moved is found through the others.
+        node.join(time.now, &members);
+        let contacted =
+            seeds.iter().chain(&members).copied().filter(|&seed| seed != node.local().addr);
+        let mut startup = Startup::new(started_at, contacted, seed_names.hosts().next().is_some());
+        // A request may arrive before the first turn.
+        startup.on_turn(started_at, node, store_service.replica_mut());
         Self {
-            key,
+            host,
             store_service,
-            directory,
-            http_state,
-            elector: None,
+            directory: Directory::new(node, time, random_seed, uses_steady_view),
+            elector,
             leader_watchers: leader::LeaderWatchers::default(),
             clients: None,
             observer: None,
@@ -102,21 +124,23 @@ impl KvApp {
             changes: ChangeLog::default(),
             seed_names,
             has_seed_answered: false,
-            seeds: Vec::new(),
+            seeds,
             silent_seeds: SilentSeeds::default(),
             joins: Joins::default(),
             startup,
             name_conflicts: NameConflicts::default(),
             change_watchers: Vec::new(),
-            leave,
+            leave: Leave::new(leave_timeout),
         }
     }
 
-    fn snapshot<'a>(&'a self, ctl: &'a Ctl<'_>) -> NodeSnapshot<'a> {
+    pub(super) fn snapshot<'a>(&'a self, node: &'a Node, time: Time) -> NodeSnapshot<'a> {
         NodeSnapshot {
-            node: ctl.node(self.key),
-            now: ctl.now(),
-            runtime_stats: ctl.stats(),
+            node,
+            now: time.now,
+            wall_ms: time.wall_ms,
+            host: &*self.host,
+            runtime_stats: RuntimeStats::default(),
             changes: &self.changes,
             store_service: &self.store_service,
             elector: self.elector.as_ref(),
@@ -131,20 +155,20 @@ impl KvApp {
     // ── The store ───────────────────────────────────────────────────────────────────────────────
 
     /// Applies an HTTP write, unless it has to wait for the network or behind other writes that do.
-    fn on_write(&mut self, ctl: &mut Ctl<'_>, write: WriteRequest) {
-        if ctl.node(self.key).is_congested() || self.throttled_writes.deadline().is_some() {
-            self.throttled_writes.push(ctl.now(), write);
+    fn on_write(&mut self, node: &mut Node, time: Time, write: WriteRequest) {
+        if node.is_congested() || self.throttled_writes.deadline().is_some() {
+            self.throttled_writes.push(time.now, write);
         } else {
-            self.apply_write(ctl, write);
+            self.apply_write(node, time, write);
         }
     }
 
-    fn apply_write(&mut self, ctl: &mut Ctl<'_>, write: WriteRequest) {
+    fn apply_write(&mut self, node: &mut Node, time: Time, write: WriteRequest) {
         let (key, value) = (&write.key, write.value.as_deref());
         let written = if self.leave.has_begun() {
             Err(WriteRejection::Leaving)
         } else {
-            ctl.act(self.key, |node, now| self.store_service.write(node, now, key, value))
+            self.store_service.write(node, time, key, value)
         };
         match written {
             Ok(version) => self.pending_writes.add(version, write.reply),
@@ -153,61 +177,50 @@ impl KvApp {
     }
 
     /// Applies some of the throttled HTTP writes if the network has caught up, and rejects those that have timed out.
-    fn resume_writes(&mut self, ctl: &mut Ctl<'_>) {
-        let (is_congested, mut bytes) = (ctl.node(self.key).is_congested(), 0);
+    fn resume_writes(&mut self, node: &mut Node, time: Time) {
+        let (is_congested, mut bytes) = (node.is_congested(), 0);
         while !is_congested
             && bytes < RESUMED_BYTES_MAX
             && let Some(write) = self.throttled_writes.pop()
         {
             bytes += write.memory();
-            self.apply_write(ctl, write);
+            self.apply_write(node, time, write);
         }
-        self.throttled_writes.expire(ctl.now());
+        self.throttled_writes.expire(time.now);
         self.has_resumable_writes = !is_congested && self.throttled_writes.deadline().is_some();
     }
 
-    /// Answers HTTP writes that have reached the disk, and executes the commands of Redis clients.
-    fn serve_clients(&mut self, ctl: &mut Ctl<'_>) {
-        self.pending_writes.release(self.store_service.acknowledgeable());
-        if let Some(clients) = &mut self.clients {
-            clients.serve(
-                ctl,
-                self.key,
-                self.store_service.store_access(ctl.now(), self.leave.has_begun()),
-            );
-        }
+    /// Returns the Redis clients together with their access to the store, if the node has a Redis port.
+    pub(super) fn lend_store(&mut self, time: Time) -> Option<(&mut Clients, StoreAccess<'_>)> {
+        Some((
+            self.clients.as_mut()?,
+            self.store_service.store_access(time, self.leave.has_begun()),
+        ))
     }
 
-    /// Answers this turn's HTTP and Redis writes, or holds the replies back until the disk has the writes.
-    pub(super) fn answer_clients(&mut self, ctl: &mut Ctl<'_>) {
+    /// Answers this turn's HTTP writes, or holds the replies back until the disk has the writes. In the latter case, returns
+    /// the number of the awaited change.
+    pub(super) fn answer_writes(&mut self) -> Option<u64> {
         let awaited_change = self.store_service.awaited_change();
         self.pending_writes.answer(awaited_change);
-        if let Some(clients) = &mut self.clients {
-            clients.send_replies(ctl, awaited_change);
-        }
+        awaited_change
     }
 
-    /// Sends this turn's writes and published messages to the other nodes.
-    fn replicate(&mut self, ctl: &mut Ctl<'_>) {
-        let was_congested = ctl.node(self.key).is_congested();
-        for (rumor, message) in self.store_service.on_turn(ctl, self.key) {
+    /// Sends this turn's writes to the other nodes.
+    pub(super) fn replicate(&mut self, node: &mut Node, time: Time) {
+        for (rumor, message) in self.store_service.on_turn(node, time) {
             if let Some(observer) = &mut self.observer {
                 observer.on_created(wall(), &rumor, &message);
             }
         }
-        if let Some(clients) = &mut self.clients {
-            // Use the current time, not the turn's start: clients that subscribed earlier in this turn must get the
-            // messages.
-            clients.forward_messages(ctl, self.key, wall().ms(), was_congested);
-        }
     }
 
-    fn drive_election(&mut self, ctl: &mut Ctl<'_>) {
+    fn drive_election(&mut self, node: &mut Node, time: Time) {
         if let Some(elector) = &mut self.elector {
-            elector.on_turn(ctl, self.key, &mut self.store_service);
+            elector.on_turn(node, time.now, &mut self.store_service);
         }
         let mut watchers = core::mem::take(&mut self.leader_watchers);
-        let snapshot = self.snapshot(ctl);
+        let snapshot = self.snapshot(node, time);
         watchers.settle(snapshot.changes.last(), snapshot.elector, |question| {
             snapshot.leader(question)
         });
@@ -226,11 +239,10 @@ impl KvApp {
 
     // ── Changes ─────────────────────────────────────────────────────────────────────────────────
 
-    fn on_change(&mut self, ctl: &Ctl<'_>, fact: &Fact) {
-        let node = ctl.node(self.key);
+    fn on_change(&mut self, node: &Node, time: Time, fact: &Fact) {
         let member = subject(fact).and_then(|name| node.member(name.as_bytes()));
         let own = node.local().name;
-        let change = self.changes.record(wall().ms(), fact, own, member.as_ref());
+        let change = self.changes.record(time.wall_ms, fact, own, member.as_ref());
         let Some(change) = change else { return };
         let (member, cause) = (escape(&change.member), escape(&change.cause));
         if change.what == ChangeKind::Conflict {
@@ -271,14 +283,9 @@ impl KvApp {
     }
 
     /// Starts the lookups of seeds that are due, and joins or forgets addresses according to the finished lookups.
-    fn poll_seed_names(&mut self, ctl: &mut Ctl<'_>) {
-        let spawn = |job: LookupJob| {
-            let handle = self.http_state.handle.clone();
-            // A full queue wakes the loop anyway.
-            spawn_lookup(job, move || handle.send(Command::LookupFinished).unwrap_or_default());
-        };
-        let (node, now) = (ctl.node(self.key), ctl.now());
-        let changes = self.seed_names.poll(node, now, &spawn);
+    fn poll_seed_names(&mut self, node: &mut Node, time: Time) {
+        let now = time.now;
+        let changes = self.seed_names.poll(node, now, &|job| self.host.spawn_lookup(job));
         let has_answer = core::mem::take(&mut self.has_seed_answered);
         let Some(mut changes) = changes.or_else(|| has_answer.then(SeedChanges::default)) else {
             return;
@@ -292,15 +299,14 @@ impl KvApp {
         awaited.retain(|seed| *seed != node.local().addr && !spare.contains(seed));
         self.startup.on_lookup(Resolution::of(&self.seed_names), &awaited);
         awaited.iter().for_each(|&seed| self.silent_seeds.on_join(now, seed));
-        ctl.act(self.key, |node, now| {
-            changes.apply(node, now);
-            node.stop_joining(&spare);
-        });
+        changes.apply(node, time.now);
+        node.stop_joining(&spare);
     }
 
     fn join_once(
         &mut self,
-        ctl: &mut Ctl<'_>,
+        node: &mut Node,
+        time: Time,
         seeds: &[SocketAddr],
         within: Duration,
         reply: oneshot::Sender<Option<Vec<(SocketAddr, JoinOutcome)>>>,
@@ -308,8 +314,8 @@ impl KvApp {
         if self.leave.has_begun() {
             return;
         }
-        let own = ctl.node(self.key).local().addr;
-        if let Err(reply) = self.joins.add(seeds, own, ctl.now() + within, reply) {
+        let own = node.local().addr;
+        if let Err(reply) = self.joins.add(seeds, own, time.now + within, reply) {
             let _ = reply.send(None);
             return;
         }
@@ -318,103 +324,95 @@ impl KvApp {
         for seed in unreachable {
             self.joins.record(seed, &JoinOutcome::Failed(super::setup::OUT_OF_REACH.to_owned()));
         }
-        ctl.act(self.key, |node, now| {
-            // Stopping resets the backoff of the seeds, so that they are tried at once.
-            node.stop_joining(&seeds);
-            node.join(now, &seeds);
-        });
+        // Stopping resets the backoff of the seeds, so that they are tried at once.
+        node.stop_joining(&seeds);
+        node.join(time.now, &seeds);
     }
 
-    fn settle_joins(&mut self, ctl: &mut Ctl<'_>) {
+    fn settle_joins(&mut self, node: &mut Node, time: Time) {
         if self.joins.deadline().is_none() {
             return;
         }
-        let mut given_up = self.joins.settle(ctl.now());
+        let mut given_up = self.joins.settle(time.now);
         given_up.retain(|&seed| !self.is_seed(seed));
-        ctl.act(self.key, |node, _| node.forget_seeds(&given_up));
+        node.forget_seeds(&given_up);
     }
 
     /// Checks whether nodes with a duplicate name are still running, by joining them.
-    fn check_name_conflicts(&mut self, ctl: &mut Ctl<'_>) {
-        let due = self.name_conflicts.take_due(ctl.now());
+    fn check_name_conflicts(&mut self, node: &mut Node, time: Time) {
+        let due = self.name_conflicts.take_due(time.now);
         if due.is_empty() || self.leave.has_begun() {
             return;
         }
         let once: Vec<_> = due.iter().copied().filter(|&seed| !self.is_seed(seed)).collect();
-        ctl.act(self.key, |node, now| {
-            node.join(now, &due);
-            node.forget_seeds(&once);
-        });
+        node.join(time.now, &due);
+        node.forget_seeds(&once);
     }
 
     /// Reports a name conflict to all members if the node at `addr` still has a duplicate name.
-    fn on_conflict_answer(&mut self, ctl: &mut Ctl<'_>, addr: SocketAddr) {
+    fn on_conflict_answer(&mut self, node: &mut Node, time: Time, addr: SocketAddr) {
         let is_there = |member: Member<'_>| member.state.is_live() && member.addr == addr;
-        let is_member = ctl.node(self.key).members().any(is_there);
+        let is_member = node.members().any(is_there);
         let Some(name) = self.name_conflicts.on_answer(addr, is_member) else { return };
         let report = name_conflicts::encode_report(&name, addr);
         // Fails only if the node has left, or no other member could read the report.
-        let _ = ctl.act(self.key, |node, now| node.broadcast(now, NAMES, &report));
-        self.on_conflict_report(ctl, &report);
+        let _ = node.broadcast(time.now, NAMES, &report);
+        self.on_conflict_report(node, time, &report);
     }
 
-    fn on_conflict_report(&mut self, ctl: &Ctl<'_>, report: &[u8]) {
+    fn on_conflict_report(&mut self, node: &Node, time: Time, report: &[u8]) {
         let Some((name, other)) = name_conflicts::decode_report(report) else { return };
-        let node = ctl.node(self.key);
         let Some(existing) = node.member(name.as_bytes()).map(|member| member.addr) else { return };
         if existing != other {
-            self.name_conflicts.on_report(ctl.now(), node.local().name, &name, other);
-            self.on_change(ctl, &Fact::Conflict { name, existing, other });
+            self.name_conflicts.on_report(time.now, node.local().name, &name, other);
+            self.on_change(node, time, &Fact::Conflict { name, existing, other });
         }
     }
 
-    fn forget(&self, ctl: &mut Ctl<'_>, name: &str) -> bool {
+    fn forget(&self, node: &mut Node, time: Time, name: &str) -> bool {
         let named = |member: &Member<'_>| names::is_called(member.name, name);
-        let found = ctl.node(self.key).members().find(named).map(|member| member.name.clone());
-        found.is_some_and(|name| ctl.act(self.key, |node, now| node.forget(now, &name)))
+        let found = node.members().find(named).map(|member| member.name.clone());
+        found.is_some_and(|name| node.forget(time.now, &name))
     }
 
-    fn leave(&mut self, ctl: &mut Ctl<'_>) {
+    fn leave(&mut self, time: Time) {
         if self.leave.has_begun() {
             return;
         }
-        self.leave.begin(ctl.now());
+        self.leave.begin(time.now);
         tracing::info!("leaving the cluster; a second signal ends the node at once");
-        self.store_service.start_handoff(ctl.now());
+        self.store_service.start_handoff(time.now);
         self.directory.leave();
     }
 
-    fn abort_leave(&mut self, ctl: &mut Ctl<'_>) {
-        self.leave(ctl);
+    fn abort_leave(&mut self, node: &mut Node, time: Time) {
+        self.leave(time);
         tracing::warn!("a second signal has aborted the leave");
-        ctl.act(self.key, |node, now| self.leave.abort(node, now));
+        self.leave.abort(node, time.now);
     }
 
     pub(super) fn ending(&self, node: &Node) -> Ending {
         self.leave.ending(node)
     }
 
-    fn continue_drain(&mut self, ctl: &mut Ctl<'_>) {
+    fn continue_drain(&mut self, node: &mut Node, time: Time) {
         if self.leave.drain_deadline().is_none() {
             return;
         }
-        self.seek_handoff_target(ctl);
+        self.seek_handoff_target(node, time);
         let Self { leave, store_service, clients, .. } = self;
-        ctl.act(self.key, |node, now| {
-            leave.continue_drain(node, now, store_service, clients.as_mut());
-        });
+        leave.continue_drain(node, time.now, store_service, clients.as_mut());
     }
 
     /// Contacts the nodes that could take over the store, but are not live members here.
-    fn seek_handoff_target(&mut self, ctl: &mut Ctl<'_>) {
-        if !self.store_service.needs_handoff(ctl.now()) || !self.leave.take_due_search(ctl.now()) {
+    fn seek_handoff_target(&mut self, node: &mut Node, time: Time) {
+        if !self.store_service.needs_handoff(time.now) || !self.leave.take_due_search(time.now) {
             return;
         }
         // The reservation of a successor's name may outlast our time limit.
-        ctl.act(self.key, Node::admit_successors);
+        node.admit_successors(time.now);
         // Such a successor also repeats its claim too rarely, so we fetch the claim.
         let mut targets = self.name_conflicts.claimants();
-        let node = ctl.node(self.key);
         if node.live_members() == 1 {
             // Dead and departed members may be back at their old addresses.
             let gone = node.members().filter(|member| !member.state.is_live());
@@ -423,36 +421,30 @@ impl KvApp {
         targets.truncate(SEEDS_MAX);
         // A plain join would hand the store to whichever cluster has one of these addresses by now.
         for (name, addr) in targets {
-            ctl.act(self.key, |node, now| node.seek_member(now, &name, addr));
+            node.seek_member(time.now, &name, addr);
         }
     }
 
-    fn leave_and_reply(&mut self, ctl: &mut Ctl<'_>, reply: oneshot::Sender<LeaveReport>) {
+    fn leave_and_reply(&mut self, time: Time, reply: oneshot::Sender<LeaveReport>) {
         self.leave.add_reply(reply);
-        self.leave(ctl);
+        self.leave(time);
     }
 
-    fn on_left(&mut self, ctl: &mut Ctl<'_>) {
-        self.leave.finish(ctl.node(self.key));
-        ctl.stop();
-    }
-
-    fn on_attempt_finished(&mut self, ctl: &mut Ctl<'_>, seed: SocketAddr) {
+    fn on_attempt_finished(&mut self, node: &mut Node, seed: SocketAddr) {
         // A member remembered from the last run is tried only once, because its address may go to another cluster later.
         if self.startup.on_attempt_finished(seed) && !self.is_seed(seed) {
-            ctl.act(self.key, |node, _| node.forget_seeds(&[seed]));
+            node.forget_seeds(&[seed]);
         }
     }
 
-    fn on_seed_reached(&mut self, ctl: &mut Ctl<'_>, seed: SocketAddr) {
+    fn on_seed_reached(&mut self, node: &mut Node, time: Time, seed: SocketAddr) {
         self.joins.record(seed, &JoinOutcome::Joined);
-        self.on_attempt_finished(ctl, seed);
+        self.on_attempt_finished(node, seed);
         // Through a server, this node also learns of the other nodes that the server knows.
-        let node = ctl.node(self.key);
         if is_cell_at(node, seed) && node.members().live().filter(is_node).count() <= 1 {
             tracing::warn!(%seed, "{CELL_JOINED}");
         }
-        self.on_conflict_answer(ctl, seed);
+        self.on_conflict_answer(node, time, seed);
         self.has_seed_answered = true;
     }
 
@@ -463,24 +455,24 @@ impl KvApp {
 
     // ── Loop callbacks ──────────────────────────────────────────────────────────────────────────
 
-    pub(super) fn on_event(&mut self, ctl: &mut Ctl<'_>, event: Event) {
+    pub(super) fn on_event(&mut self, node: &mut Node, time: Time, event: Event) {
         // Already reported as `NameTaken`.
         if let Fact::Conflict { name, .. } = &event.fact
             && self.name_conflicts.is_name_taken()
-            && name == ctl.node(self.key).local().name
+            && name == node.local().name
         {
             return;
         }
         self.silent_seeds.on_event(&event.fact);
         self.seed_names.on_event(&event.fact);
-        self.on_change(ctl, &event.fact);
+        self.on_change(node, time, &event.fact);
         if let Some(elector) = &mut self.elector
-            && elector.on_event(ctl.now(), &event)
+            && elector.on_event(time.now, &event)
         {
             return;
         }
-        self.store_service.on_event(ctl.now(), &event);
-        self.directory.on_event(ctl.now(), &event);
+        self.store_service.on_event(time, &event);
+        self.directory.on_event(time.now, &event);
         if let Some(clients) = &mut self.clients {
             clients.on_event(&event.fact);
         }
@@ -488,12 +480,12 @@ impl KvApp {
         match event.fact {
             Fact::Rumor { id, channel, hop, payload, .. } => {
                 if channel == NAMES {
-                    self.on_conflict_report(ctl, &payload);
+                    self.on_conflict_report(node, time, &payload);
                 }
                 let from = via.expect("a rumour has a sender");
                 if let Some(observer) = &mut self.observer {
                     // Date the arrival back to when the datagram was received.
-                    let at = wall_before(ctl.now().saturating_since(event.at));
+                    let at = wall_before(time.now.saturating_since(event.at));
                     let arrival = Arrival { id: &id, channel, payload: &payload, from, hop };
                     observer.on_arrival(at, &arrival);
                 }
@@ -508,22 +500,18 @@ impl KvApp {
             Fact::RumorsMissed { .. } | Fact::RumorsExpired { .. } | Fact::Resync { .. } => {
                 self.warn_of_loss(&event.fact);
             }
-            Fact::SeedReached { seed } => self.on_seed_reached(ctl, seed),
+            Fact::SeedReached { seed } => self.on_seed_reached(node, time, seed),
             Fact::SeedFailed { seed, reason, .. } => {
                 self.joins.record(seed, &JoinOutcome::Failed(why_not_joined(&reason)));
-                self.on_attempt_finished(ctl, seed);
+                self.on_attempt_finished(node, seed);
             }
             Fact::Joined { addr, .. } => self.name_conflicts.on_accepted(addr),
-            Fact::NameTaken { by } => self.name_conflicts.on_taken(ctl.now(), by),
+            Fact::NameTaken { by } => self.name_conflicts.on_taken(time.now, by),
             Fact::Conflict { name, other, .. } => {
-                self.name_conflicts.on_claim(ctl.now(), &name, other);
+                self.name_conflicts.on_claim(time.now, &name, other);
             }
             Fact::StrangerRefused { from, reason } => warn_of_stranger(from, &reason),
-            Fact::LeaveDone => self.on_left(ctl),
-            Fact::AskKeyChange { ask, from, change } => {
-                tracing::info!(agent = %from, "key change requested by a Serf agent");
-                change_keys(self.http_state.clone(), ask, &change);
-            }
+            Fact::LeaveDone => self.leave.finish(node),
             _ => {}
         }
     }
@@ -542,13 +530,12 @@ impl KvApp {
         }
     }
 
-    pub(super) fn on_command(&mut self, ctl: &mut Ctl<'_>, command: Command) {
-        let key = self.key;
+    pub(super) fn on_command(&mut self, node: &mut Node, time: Time, command: Command) {
         // Replies whose receiver has given up are dropped.
         match command {
-            Command::Inspect(inspect) => inspect(&self.snapshot(ctl)),
+            Command::Inspect(inspect) => inspect(&self.snapshot(node, time)),
             Command::Write { key, value, reply } => {
-                self.on_write(ctl, WriteRequest { key, value, reply });
+                self.on_write(node, time, WriteRequest { key, value, reply });
             }
             Command::Watch { key, known, reply } => {
                 let known = known.unwrap_or_else(|| version_text(&self.store_service.get(&key)));
@@ -563,21 +550,21 @@ impl KvApp {
             // `on_turn` takes the result.
             Command::LookupFinished => {}
             Command::JoinOnce { seeds, within, reply } => {
-                self.join_once(ctl, &seeds, within, reply);
+                self.join_once(node, time, &seeds, within, reply);
             }
             Command::Forget { name, reply } => {
-                let _ = reply.send(self.forget(ctl, &name));
+                let _ = reply.send(self.forget(node, time, &name));
             }
-            Command::Leave => self.leave(ctl),
-            Command::AbortLeave => self.abort_leave(ctl),
-            Command::LeaveAndReply { reply } => self.leave_and_reply(ctl, reply),
+            Command::Leave => self.leave(time),
+            Command::AbortLeave => self.abort_leave(node, time),
+            Command::LeaveAndReply { reply } => self.leave_and_reply(time, reply),
             Command::SetKeys { ring, reply } => {
-                ctl.act(key, |node, _| *node.keyring_mut() = ring);
+                *node.keyring_mut() = ring;
                 let _ = reply.send(());
             }
             Command::KeysChanged { ask, outcome } => {
                 let outcome = outcome.as_ref().map(|&()| ()).map_err(String::as_str);
-                ctl.act(key, |node, now| node.answer_key_change(now, ask, outcome));
+                node.answer_key_change(time.now, ask, outcome);
             }
             Command::Saved(number, fault) => self.on_saved(number, fault),
             Command::Snapshot(reply) => self.store_service.request_snapshot(reply),
@@ -587,23 +574,25 @@ impl KvApp {
         }
     }
 
-    pub(super) fn on_turn(&mut self, ctl: &mut Ctl<'_>) {
-        self.poll_seed_names(ctl);
-        self.settle_joins(ctl);
-        self.check_name_conflicts(ctl);
-        self.resume_writes(ctl);
-        self.serve_clients(ctl);
-        self.replicate(ctl);
+    pub(super) fn begin_turn(&mut self, node: &mut Node, time: Time) {
+        self.poll_seed_names(node, time);
+        self.settle_joins(node, time);
+        self.check_name_conflicts(node, time);
+        self.resume_writes(node, time);
+        self.pending_writes.release(self.store_service.acknowledgeable());
+    }
+
+    pub(super) fn end_turn(&mut self, node: &mut Node, time: Time) {
         // Must follow `replicate`, which passes new members to the store.
-        self.startup.on_turn(ctl.now(), ctl.node(self.key), self.store_service.replica_mut());
-        self.directory.on_turn(ctl, self.key, self.store_service.replica().is_loading());
-        self.warn_of_silent_seeds(ctl.now(), ctl.node(self.key));
-        self.route_log.on_turn(ctl.now(), ctl.node(self.key));
-        self.drive_election(ctl);
+        self.startup.on_turn(time.now, node, self.store_service.replica_mut());
+        self.directory.on_turn(node, time, self.store_service.replica().is_loading());
+        self.warn_of_silent_seeds(time.now, node);
+        self.route_log.on_turn(time.now, node);
+        self.drive_election(node, time);
         // This follows all parts that broadcast, because the gossip layer refuses broadcasts once it leaves.
-        self.continue_drain(ctl);
+        self.continue_drain(node, time);
         self.watchers
-            .settle(ctl.now(), self.store_service.digest(), |key| self.store_service.get(key));
+            .settle(time.now, self.store_service.digest(), |key| self.store_service.get(key));
     }
 
     pub(super) fn wake_at(&self) -> Option<Instant> {

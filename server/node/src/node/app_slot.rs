@@ -1,43 +1,87 @@
-//! Late initialization of the application: the runtime exists before its node, and the application needs the node's
-//! key.
+//! Runs the node's logic on the mio runtime, with the real clocks and the sockets of Redis clients.
 
 use std::net::SocketAddr;
 
+use kv_config::answers::HostFault;
 use kv_node_shared::{Observer, wall};
 use mio::Token;
-use rumormill::{Datagram, Event, Instant};
-use rumormill_mio::{App, Ctl, NodeKey};
+use rumormill::{Datagram, Event, Fact, Instant};
+use rumormill_mio::{App, Ctl, Handle, LookupJob, NodeKey, spawn_lookup};
 
 use super::app::KvApp;
 use super::command::Command;
+use super::host::{Host, Time};
+use super::http::{HttpState, change_keys};
+use super::snapshot::NodeSnapshot;
 
-/// Holds the application. Filled before the event loop runs.
+/// Holds the application. The slot is filled before the event loop runs, because the runtime exists before its node.
 #[derive(Debug, Default)]
-pub(super) struct AppSlot(pub(super) Option<Box<KvApp>>);
+pub(super) struct AppSlot(pub(super) Option<Box<RunningApp>>);
+
+#[derive(Debug)]
+pub(super) struct RunningApp {
+    pub(super) app: KvApp,
+    pub(super) key: NodeKey,
+    /// The state of the HTTP API, which also applies the key changes that Serf agents request.
+    pub(super) http_state: HttpState,
+}
+
+/// Adds the wall clock to a reading of the runtime's steady clock.
+pub(super) fn real_time(now: Instant) -> Time {
+    Time { now, wall_ms: wall().ms() }
+}
+
+/// The real operating system.
+#[derive(Debug)]
+pub(super) struct RealHost(pub(super) Handle<Command>);
+
+impl Host for RealHost {
+    fn spawn_lookup(&self, job: LookupJob) {
+        let handle = self.0.clone();
+        // A full queue wakes the loop anyway.
+        spawn_lookup(job, move || handle.send(Command::LookupFinished).unwrap_or_default());
+    }
+
+    fn file_fault(&self) -> Option<HostFault> {
+        HostFault::of_files()
+    }
+}
 
 impl AppSlot {
     pub(super) fn observer(&mut self) -> Option<&mut Box<dyn Observer>> {
-        self.0.as_mut()?.observer.as_mut()
+        self.0.as_mut()?.app.observer.as_mut()
     }
 }
 
 impl App for AppSlot {
     type Command = Command;
 
-    fn on_event(&mut self, ctl: &mut Ctl<'_>, _: NodeKey, event: Event) {
-        if let Some(app) = &mut self.0 {
-            app.on_event(ctl, event);
+    fn on_event(&mut self, ctl: &mut Ctl<'_>, key: NodeKey, event: Event) {
+        let Some(RunningApp { app, http_state, .. }) = self.0.as_deref_mut() else { return };
+        match &event.fact {
+            Fact::AskKeyChange { ask, from, change } => {
+                tracing::info!(agent = %from, "key change requested by a Serf agent");
+                change_keys(http_state.clone(), *ask, change);
+            }
+            Fact::LeaveDone => ctl.stop(),
+            _ => {}
         }
+        ctl.call(key, |node, now| app.on_event(node, real_time(now), event));
     }
 
     fn on_command(&mut self, ctl: &mut Ctl<'_>, command: Command) {
-        if let Some(app) = &mut self.0 {
-            app.on_command(ctl, command);
+        let Some(RunningApp { app, key, .. }) = self.0.as_deref_mut() else { return };
+        if let Command::Inspect(inspect) = command {
+            // Only the runtime knows its own counters.
+            let snapshot = app.snapshot(ctl.node(*key), real_time(ctl.now()));
+            inspect(&NodeSnapshot { runtime_stats: ctl.stats(), ..snapshot });
+        } else {
+            ctl.call(*key, |node, now| app.on_command(node, real_time(now), command));
         }
     }
 
     fn on_source(&mut self, ctl: &mut Ctl<'_>, token: Token, event: &mio::event::Event) {
-        if let Some(clients) = self.0.as_mut().and_then(|app| app.clients.as_mut()) {
+        if let Some(clients) = self.0.as_mut().and_then(|running| running.app.clients.as_mut()) {
             clients.on_ready(ctl.now(), token, event);
         }
     }
@@ -49,18 +93,30 @@ impl App for AppSlot {
     }
 
     fn on_turn(&mut self, ctl: &mut Ctl<'_>) {
-        if let Some(app) = &mut self.0 {
-            app.on_turn(ctl);
+        let Some(RunningApp { app, key, .. }) = self.0.as_deref_mut() else { return };
+        ctl.call(*key, |node, now| app.begin_turn(node, real_time(now)));
+        if let Some((clients, store)) = app.lend_store(real_time(ctl.now())) {
+            clients.serve(ctl, *key, store);
         }
+        let was_congested = ctl.node(*key).is_congested();
+        ctl.call(*key, |node, now| app.replicate(node, real_time(now)));
+        if let Some(clients) = &mut app.clients {
+            // Use the current time, not the turn's start: clients that subscribed earlier in this turn must get the
+            // messages.
+            clients.forward_messages(ctl, *key, wall().ms(), was_congested);
+        }
+        ctl.call(*key, |node, now| app.end_turn(node, real_time(now)));
     }
 
     fn on_sent(&mut self, ctl: &mut Ctl<'_>) {
-        if let Some(app) = &mut self.0 {
-            app.answer_clients(ctl);
+        let Some(RunningApp { app, .. }) = self.0.as_deref_mut() else { return };
+        let awaited_change = app.answer_writes();
+        if let Some(clients) = &mut app.clients {
+            clients.send_replies(ctl, awaited_change);
         }
     }
 
     fn wake_at(&self) -> Option<Instant> {
-        self.0.as_ref()?.wake_at()
+        self.0.as_ref()?.app.wake_at()
     }
 }

@@ -14,13 +14,12 @@ use kv_catalog::{Catalog, CatalogBuilder, Host, Record, Service};
 use kv_config::member_role::is_node;
 use kv_config::names;
 use kv_config::tag::tags_of;
-use kv_node_shared::wall;
 use rumormill::{Channel, Delivery, Event, Fact, Instant, Member, Node, NodeName, SendError};
 use rumormill_host::throttle::Throttle;
-use rumormill_mio::{Ctl, NodeKey};
 use tokio::sync::watch;
 
 use self::cells::CellChoice;
+use super::host::Time;
 use crate::channels::{INDEXES, SERVICES};
 
 /// Timeout for the service lists of other nodes at startup, from the arrival of the store. The other nodes may have
@@ -68,9 +67,9 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    pub(super) fn new(node: &Node, seed: u64, uses_steady_view: bool) -> Self {
+    pub(super) fn new(node: &Node, time: Time, seed: u64, uses_steady_view: bool) -> Self {
         let own = names::text(node.local().name);
-        let mut service_lists = ServiceLists::new(&own, wall().ms(), seed);
+        let mut service_lists = ServiceLists::new(&own, time.wall_ms, seed);
         service_lists.set_boot_epochs(boot_epochs(node));
         Self {
             service_lists,
@@ -160,21 +159,21 @@ impl Directory {
     }
 
     /// `is_loading` is true while the store lacks keys of other nodes, so other nodes exist.
-    pub(super) fn on_turn(&mut self, ctl: &mut Ctl<'_>, key: NodeKey, is_loading: bool) {
-        let now_ms = steady_ms(ctl.now());
+    pub(super) fn on_turn(&mut self, node: &mut Node, time: Time, is_loading: bool) {
+        let now_ms = steady_ms(time.now);
         if core::mem::take(&mut self.is_membership_new) {
-            self.read_members(now_ms, ctl.node(key));
+            self.read_members(now_ms, node);
         }
         self.service_lists.tick(now_ms);
         while let Some(message) = self.service_lists.poll() {
-            self.send(ctl, key, SERVICES, &message);
+            self.send(node, time.now, SERVICES, &message);
         }
         self.update_catalog();
-        self.advance_start(now_ms, is_loading);
+        self.advance_start(time, is_loading);
         for message in self.exchange_indexes(now_ms) {
-            self.send(ctl, key, INDEXES, &message);
+            self.send(node, time.now, INDEXES, &message);
         }
-        self.advance_start(now_ms, is_loading);
+        self.advance_start(time, is_loading);
         self.update_catalog();
     }
 
@@ -195,7 +194,8 @@ impl Directory {
         }
     }
 
-    fn advance_start(&mut self, now_ms: u64, is_loading: bool) {
+    fn advance_start(&mut self, time: Time, is_loading: bool) {
+        let now_ms = steady_ms(time.now);
         let is_alone = self.nodes.is_empty();
         if self.phase == StartPhase::LoadingStore && !is_loading {
             self.phase = StartPhase::AwaitingLists { until: now_ms + LISTS_TIMEOUT_MS };
@@ -210,7 +210,7 @@ impl Directory {
         if let StartPhase::AwaitingIndexes { until } = self.phase
             && (is_alone || self.index_exchange.has_caught_up() || now_ms >= until)
         {
-            self.index_exchange.begin(&mut self.catalog_builder, wall().ms());
+            self.index_exchange.begin(&mut self.catalog_builder, time.wall_ms);
             self.phase = StartPhase::Serving;
         }
     }
@@ -267,18 +267,18 @@ impl Directory {
     }
 
     /// Sends a message, unless the recipient is gone. Anti-entropy makes up for oversized or lost messages.
-    fn send(&self, ctl: &mut Ctl<'_>, key: NodeKey, channel: Channel, message: &OutgoingMessage) {
+    fn send(&self, node: &mut Node, now: Instant, channel: Channel, message: &OutgoingMessage) {
         let OutgoingMessage { to, message, by_stream } = message;
         match to.as_ref().map(|to| self.nodes.get(to)) {
-            None => drop(ctl.act(key, |node, now| node.broadcast(now, channel, message))),
+            None => drop(node.broadcast(now, channel, message)),
             Some(None) => {}
-            Some(Some(to)) => ctl.act(key, |node, now| {
+            Some(Some(to)) => {
                 let delivery = if *by_stream { Delivery::Reliable } else { Delivery::BestEffort };
                 let sent = node.send(now, to, channel, message, delivery);
                 if matches!(sent, Err(SendError::TooLarge { .. })) && !by_stream {
                     let _ = node.send(now, to, channel, message, Delivery::Reliable);
                 }
-            }),
+            }
         }
     }
 }

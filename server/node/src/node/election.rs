@@ -6,7 +6,6 @@ use rumormill::{Event as NodeEvent, Instant, Member, Node};
 use rumormill_group::MachineDriver;
 use rumormill_group::election::{Algorithm, Election, Event, Leadership, Terms};
 use rumormill_group::votes::Ballot;
-use rumormill_mio::{Ctl, NodeKey};
 
 use super::store_service::StoreService;
 use crate::channels::ELECTION;
@@ -80,12 +79,12 @@ impl Elector {
     /// Polls the election until it is idle or must wait for the disk.
     pub(super) fn on_turn(
         &mut self,
-        ctl: &mut Ctl<'_>,
-        key: NodeKey,
+        node: &mut Node,
+        now: Instant,
         store_service: &mut StoreService,
     ) {
         while self.awaited_change.is_none() {
-            match ctl.act(key, |node, now| self.seat.poll(node, now)) {
+            match self.seat.poll(node, now) {
                 Some(Event::Save(ballot)) => {
                     if core::mem::take(&mut self.is_recovering) {
                         tracing::info!("all other voters have answered: the node votes again");

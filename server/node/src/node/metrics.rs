@@ -1,16 +1,20 @@
 //! Readiness of a node, and its metrics in Prometheus' text format.
 
 use kv_catalog::{Catalog, Health, Instance};
-use kv_config::answers::HostFault;
 use rumormill::Node;
 use rumormill_host::metrics::Metrics;
 
+use super::host::Host;
 use super::store_service::StoreService;
 use crate::resp::Clients;
 
 /// Returns the reason why the node is not ready, if any.
-pub(super) fn unready(node: &Node, store_service: &StoreService) -> Option<&'static str> {
-    if let Some(fault) = store_service.disk_fault().or_else(HostFault::of_files) {
+pub(super) fn unready(
+    node: &Node,
+    host: &dyn Host,
+    store_service: &StoreService,
+) -> Option<&'static str> {
+    if let Some(fault) = store_service.disk_fault().or_else(|| host.file_fault()) {
         return Some(fault.words());
     }
     if node.live_members() == 1 && node.seeds_waiting() > 0 {

@@ -8,6 +8,7 @@ mod directory;
 mod dns;
 mod election;
 mod greeting;
+mod host;
 mod http;
 mod joins;
 mod large_rumors;
@@ -17,6 +18,7 @@ mod metrics;
 mod name_conflicts;
 mod named_cell;
 mod persistence;
+mod restore;
 mod route_log;
 mod seeds;
 mod setup;
@@ -31,31 +33,23 @@ mod write_latency;
 
 use std::io::{self, Write as _};
 use std::net::{SocketAddr, TcpListener};
-use std::path::PathBuf;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use kv_config::answers::HostFault;
 use kv_config::keys::{KeyManager, KeyStore};
 use kv_config::names;
 use kv_config::settings::core_mode;
 use kv_config::signals::{self, Stop};
 use rumormill::{Instant, Node, NodeName, Params};
-use rumormill_group::votes::Ballot;
 use rumormill_host::log_output::LogOutput;
 use rumormill_mio::{Handle, HandleError, NodeKey, NodeOptions, Runtime};
 
-use app::KvApp;
-use app_slot::AppSlot;
+use app::{AppSettings, KvApp};
+use app_slot::{AppSlot, RealHost, RunningApp, real_time};
 pub(crate) use command::Command;
-use directory::Directory;
-use election::Elector;
 use http::{EventLoop, HttpServer, HttpState, NodeTls};
-use leave::Leave;
 use named_cell::NamedCell;
-use persistence::Persistence;
-use startup::Startup;
-use store_service::StoreService;
+use restore::{OpenedDisk, RandomSeeds, RestoredNode};
 
 pub use check::check;
 pub use dns::{DnsConfig, DnsError, Domain};
@@ -70,7 +64,7 @@ pub use setup::{ExtraSettings, NodeError, NodeSetup, Storage};
 
 pub use crate::channels::STORE as CHANNEL;
 
-use crate::disk::{Disk, DiskError};
+use crate::disk::Disk;
 use crate::resp::{Clients, RespError};
 use crate::services::{Agent, InitialServices};
 
@@ -139,7 +133,6 @@ pub fn run_to_end(
     let http = setup.http.map(bind_http).transpose()?;
     let (mut runtime, handle) = Runtime::new(AppSlot::default())?;
     let key = add_node(&mut runtime, setup, params)?;
-    let now = runtime.act(key, |_, now| now);
     let node = runtime.node(key);
     let addr = node.local().addr;
     seeds::require_reach(addr, &setup.seeds)?;
@@ -149,23 +142,30 @@ pub fn run_to_end(
         let name = names::text(node.local().name);
         observer.on_start(wall(), node, setup.trace_name.as_ref().unwrap_or(&name));
     }
-    let OpenedStore { mut store_service, members, vote } = open_store(node, storage, &handle)?;
-    store_service.start(now, extra.tombstone_time, extra.tombstone_memory);
-    let elector =
-        setup.election.clone().map(|election| join_election(node, now, storage, election, &vote));
-    let elector = elector.transpose()?;
+    let restored =
+        runtime.call(key, |node, now| open_store(node, now, setup, storage, extra, &handle))?;
     let (clients, resp) = open_resp(setup, storage, extra)?.unzip();
     let bound = runtime.local_addr(key);
     let lan = seeds::start_lan_discovery(setup, addr, bound)?;
-    let directory = Directory::new(node, u64::from_be_bytes(random_seed()?), !extra.lists_excluded);
+    let resolver = setup.resolver.clone().of_node(bound).with_lan(lan);
+    let settings = AppSettings {
+        host: Box::new(RealHost(handle.clone())),
+        seeds,
+        seed_names: seeds::follow_names(addr, &names, &resolver),
+        random_seed: u64::from_be_bytes(random_seed()?),
+        uses_steady_view: !extra.lists_excluded,
+        leave_timeout: extra.leave_timeout,
+    };
+    let mut app =
+        runtime.call(key, |node, now| KvApp::start(node, real_time(now), restored, settings));
     let state = HttpState {
         handle: handle.clone(),
-        resolver: setup.resolver.clone().of_node(bound).with_lan(lan),
+        resolver,
         token: token.map(Arc::new),
         requires_token: extra.server.require_token,
         access: extra.access.clone(),
         keys: KeyManager::new(EventLoop(handle.clone()), key_store),
-        catalog: directory.watch(),
+        catalog: app.directory.watch(),
         agent: start_agent(&handle, initial_services, storage, extra)?,
         name: names::text(runtime.node(key).local().name).into(),
         cell: storage.offer.cell.clone().map(NamedCell::start),
@@ -182,25 +182,14 @@ pub fn run_to_end(
     if setup.advertise.is_none() && setup.bind.ip().is_unspecified() && setup.seeds.is_empty() {
         tracing::info!(%addr, "advertising this address: set --advertise if other nodes connect through a VPN or NAT");
     }
-    runtime.act(key, |node, now| {
-        node.join(now, &seeds);
-        // Tried once each: a member that has moved is found through the others.
-        node.join(now, &members);
-    });
-    let contacted = seeds.iter().chain(&members).copied().filter(|&seed| seed != addr);
-    let mut startup = Startup::new(now, contacted, !names.is_empty());
-    // A request may arrive before the first turn.
-    startup.on_turn(now, runtime.node(key), store_service.replica_mut());
-    let seed_names = seeds::follow_names(addr, &names, &state.resolver);
-    let leave = Leave::new(extra.leave_timeout);
-    let mut app = KvApp::new(key, store_service, directory, state, seed_names, startup, leave);
-    (app.elector, app.clients, app.observer, app.seeds) = (elector, clients, observer, seeds);
-    runtime.app_mut().0 = Some(Box::new(app));
+    (app.clients, app.observer) = (clients, observer);
+    runtime.app_mut().0 = Some(Box::new(RunningApp { app, key, http_state: state }));
     let ended = runtime.run();
     if let Some(observer) = runtime.app_mut().observer() {
         observer.on_end();
     }
-    let ending = runtime.app().0.as_ref().map_or(Ending::Left, |app| app.ending(runtime.node(key)));
+    let ending =
+        runtime.app().0.as_ref().map_or(Ending::Left, |it| it.app.ending(runtime.node(key)));
     // Closes the reply channels of pending requests.
     drop(runtime);
     http_server.into_iter().for_each(HttpServer::close);
@@ -249,22 +238,6 @@ fn random_seed<const N: usize>() -> Result<[u8; N], NodeError> {
     rumormill_mio::entropy().map_err(|source| NodeError::System { what: "draw a seed", source })
 }
 
-/// A node's store, and the metadata that was persisted with it.
-struct OpenedStore {
-    store_service: StoreService,
-    /// Members known in the last run.
-    members: Vec<SocketAddr>,
-    vote: LastVote,
-}
-
-/// The node's last vote in an election, as found on its disk.
-#[derive(Default)]
-struct LastVote {
-    /// Empty if no vote is known.
-    ballot: Bytes,
-    may_be_outdated: bool,
-}
-
 /// Sends a command to the event loop. The queue is full only briefly, because the loop drains it or has stopped.
 fn send_when_room(handle: &Handle<Command>, mut command: Command) {
     while let Err(HandleError::Full(returned)) = handle.send(command) {
@@ -273,48 +246,29 @@ fn send_when_room(handle: &Handle<Command>, mut command: Command) {
     }
 }
 
+/// Opens the data directory, if there is one, and restores the node from it.
 fn open_store(
-    node: &Node,
+    node: &mut Node,
+    now: Instant,
+    setup: &NodeSetup,
     storage: &Storage,
+    extra: &ExtraSettings,
     handle: &Handle<Command>,
-) -> Result<OpenedStore, NodeError> {
+) -> Result<RestoredNode, NodeError> {
+    let time = real_time(now);
     let handle = handle.clone();
     let on_synced = move |number, fault: Option<io::ErrorKind>| {
         send_when_room(&handle, Command::Saved(number, fault.map(HostFault::of_disk)));
     };
-    let open = |folder: &PathBuf| Disk::open(folder, storage.fsync, on_synced);
-    let disk = storage.data_dir.as_ref().map(open).transpose()?;
-    let members = disk.iter().flat_map(|(_, saved)| saved.members.clone()).collect::<Vec<_>>();
-    let vote = disk.as_ref().map_or_else(LastVote::default, |(disk, saved)| LastVote {
-        ballot: saved.ballot.clone(),
-        may_be_outdated: disk.may_vote_be_outdated(),
+    let opened =
+        storage.data_dir.as_ref().map(|folder| Disk::open(folder, storage.fsync, on_synced));
+    let opened = opened.transpose()?.map(|(disk, saved)| OpenedDisk {
+        may_vote_be_outdated: disk.may_vote_be_outdated(),
+        disk: Box::new(disk),
+        saved,
     });
-    let disk = disk.map(|(disk, saved)| (Persistence::new(disk, storage.fsync), saved));
-    let store_service =
-        StoreService::new(node, random_seed()?, storage.limits(), disk).map_err(|error| {
-            DiskError::Foreign {
-                path: storage.data_dir.clone().unwrap_or_default(),
-                reason: error.to_string(),
-            }
-        })?;
-    Ok(OpenedStore { store_service, members, vote })
-}
-
-/// Makes the node a participant of an election, with its persisted vote.
-fn join_election(
-    node: &Node,
-    now: Instant,
-    storage: &Storage,
-    candidacy: Candidacy,
-    vote: &LastVote,
-) -> Result<Elector, NodeError> {
-    let ballot = &vote.ballot;
-    let ballot = if ballot.is_empty() { Ok(Ballot::default()) } else { Ballot::from_bytes(ballot) };
-    let ballot = ballot.map_err(|error| DiskError::Foreign {
-        path: storage.data_dir.clone().unwrap_or_default(),
-        reason: format!("its last vote cannot be read: {error}"),
-    })?;
-    Ok(Elector::new(node, now, candidacy, ballot, vote.may_be_outdated, random_seed()?))
+    let seeds = RandomSeeds { store: random_seed()?, election: random_seed()? };
+    Ok(restore::restore(node, time, opened, storage, extra, setup.election.clone(), seeds)?)
 }
 
 fn start_agent(

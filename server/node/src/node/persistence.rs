@@ -9,7 +9,8 @@ use kv_config::answers::HostFault;
 use kv_store::Store;
 use rumormill::Instant;
 
-use crate::disk::{Disk, Fsync, SnapshotReply};
+use super::host::StoreDisk;
+use crate::disk::{Fsync, SnapshotReply};
 
 /// Batching interval of changes, unless a client is waiting. A key that is written repeatedly in that time is encoded
 /// once.
@@ -38,7 +39,7 @@ struct QueuedChange {
 /// The disk, and the changes queued for it.
 #[derive(Debug)]
 pub(crate) struct Persistence {
-    disk: Disk,
+    disk: Box<dyn StoreDisk>,
     fsync: Fsync,
     /// Number of the last change queued for the disk.
     queued: u64,
@@ -55,7 +56,7 @@ pub(crate) struct Persistence {
 }
 
 impl Persistence {
-    pub(crate) fn new(disk: Disk, fsync: Fsync) -> Self {
+    pub(super) fn new(disk: Box<dyn StoreDisk>, fsync: Fsync) -> Self {
         Self {
             disk,
             fsync,
@@ -154,12 +155,13 @@ mod tests {
 
     use super::super::write::PendingWrites;
     use super::*;
+    use crate::disk::Disk;
 
     #[test]
     fn writers_wait_while_a_change_is_overdue() {
         let folder = std::env::temp_dir().join(format!("rumormill-overdue-{}", std::process::id()));
         let (disk, _) = Disk::open(&folder, Fsync::Everysec, |_, _| ()).unwrap();
-        let mut disk = Persistence::new(disk, Fsync::Everysec);
+        let mut disk = Persistence::new(Box::new(disk), Fsync::Everysec);
         let own = kv_store::Origin { name: (*b"n").into(), generation: 1 };
         let mut store = Store::new(own, kv_store::Limits::default(), [1; 16]);
         store.keep_changes();
@@ -182,7 +184,7 @@ mod tests {
     fn writers_wait_only_while_too_much_is_queued() {
         let folder = std::env::temp_dir().join(format!("rumormill-waits-{}", std::process::id()));
         let (disk, _) = Disk::open(&folder, Fsync::No, |_, _| ()).unwrap();
-        let mut disk = Persistence::new(disk, Fsync::No);
+        let mut disk = Persistence::new(Box::new(disk), Fsync::No);
         (disk.queued, disk.unsaved_len) = (2, UNSAVED_MAX + 2);
         let overdue_at = Instant::ZERO + Duration::from_secs(30);
         let change = |(number, len)| QueuedChange { number, len, overdue_at };

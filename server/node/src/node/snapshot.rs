@@ -6,13 +6,13 @@ use kv_config::answers::{Exclusions, LeaderQuery, LeaderView, MembersView, Statu
 use kv_config::diagnosis::Evidence;
 use kv_config::membership::{CONFLICT_SHOWN_MS, ChangeLog, exclusions, members_view};
 use kv_config::names;
-use kv_node_shared::wall;
 use kv_store::exchange::CLOCK_TOLERANCE_MS;
 use rumormill::{Instant, Node, Reach};
 use rumormill_mio::RuntimeStats;
 
 use super::directory::cells::CellChoice;
 use super::election::Elector;
+use super::host::Host;
 use super::leader::{self, LeaderError};
 use super::metrics;
 use super::name_conflicts::NameConflicts;
@@ -26,6 +26,8 @@ use crate::resp::Clients;
 pub(crate) struct NodeSnapshot<'a> {
     pub(super) node: &'a Node,
     pub(super) now: Instant,
+    pub(super) wall_ms: u64,
+    pub(super) host: &'a dyn Host,
     pub(super) runtime_stats: RuntimeStats,
     pub(super) changes: &'a ChangeLog,
     pub(super) store_service: &'a StoreService,
@@ -46,7 +48,7 @@ impl NodeSnapshot<'_> {
         let leaving = self.is_leaving.then_some("the node is leaving");
         let own =
             leaving.or_else(|| self.name_conflicts.unready()).or_else(|| self.startup.unready());
-        own.or_else(|| metrics::unready(self.node, self.store_service))
+        own.or_else(|| metrics::unready(self.node, self.host, self.store_service))
     }
 
     /// Returns problems that an operator should fix, although the node is ready.
@@ -55,7 +57,7 @@ impl NodeSnapshot<'_> {
             .filter(|&skew_ms| skew_ms > CLOCK_TOLERANCE_MS);
         let skew_ms =
             skew_ms.map(|skew_ms| format!("its clock is {skew_ms} ms away from those of others"));
-        let mut conflicts = self.changes.conflicts(wall().ms(), CONFLICT_SHOWN_MS);
+        let mut conflicts = self.changes.conflicts(self.wall_ms, CONFLICT_SHOWN_MS);
         let conflict = conflicts.remove(&names::text(self.node.local().name));
         skew_ms.into_iter().chain(conflict).chain(self.partial_reach_warning()).collect()
     }

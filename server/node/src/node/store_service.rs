@@ -13,20 +13,19 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv_config::answers::HostFault;
 use kv_config::member_role::is_node;
-use kv_node_shared::wall;
 use kv_store::driver::ReplicaDriver;
 use kv_store::plain::{Entry, Version};
-use kv_store::{Limits, Now, Origin, Replica, SetOptions, Store, WireError, WriteReceipt};
+use kv_store::{Limits, Origin, Replica, SetOptions, Store, WireError, WriteReceipt};
 use rumormill::{Channel, Event, Fact, Instant, Member, Node, NodeName, RumorId};
 use rumormill_host::metrics::Metrics;
 use rumormill_host::throttle::Throttle;
-use rumormill_mio::{Ctl, NodeKey};
 
 use absences::Absences;
 use bulk_writes::BulkWriteTracker;
 pub(super) use handoff::HandoffOutcome;
 use handoff::Successor;
 
+use super::host::Time;
 use super::large_rumors::LargeRumorLimiter;
 use super::persistence::Persistence;
 use super::thesis_sync::{self, ThesisSync};
@@ -83,6 +82,7 @@ impl StoreService {
     /// [`WireError`] if the disk's content cannot be decoded.
     pub(crate) fn new(
         node: &Node,
+        time: Time,
         seed: [u8; 16],
         limits: Limits,
         disk: Option<(Persistence, Saved)>,
@@ -90,7 +90,7 @@ impl StoreService {
         let name = node.local().name.as_bytes();
         let has_channels = node.params().rumor_mode.has_channels();
         let (disk, saved) = disk.unzip();
-        let mut store = restore_store(name, seed, limits, saved.unwrap_or_default())?;
+        let mut store = restore_store(name, time, seed, limits, saved.unwrap_or_default())?;
         if disk.is_some() {
             store.keep_changes();
         }
@@ -115,16 +115,16 @@ impl StoreService {
 
     /// Applies the settings that decide how long tombstones stay, where `None` selects the default, and starts the
     /// store's clock.
-    pub(super) fn start(&mut self, now: Instant, time: Option<Duration>, budget: Option<usize>) {
+    pub(super) fn start(&mut self, time: Time, kept_for: Option<Duration>, budget: Option<usize>) {
         let store = self.replica.store_mut();
-        if let Some(time) = time {
-            store.set_tombstone_time_ms(u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
+        if let Some(kept_for) = kept_for {
+            store.set_tombstone_time_ms(u64::try_from(kept_for.as_millis()).unwrap_or(u64::MAX));
         }
         let thesis_budget = self.thesis_sync.as_ref().map(|_| THESIS_TOMBSTONE_BUDGET);
         if let Some(bytes) = budget.or(thesis_budget) {
             store.set_tombstone_budget(bytes);
         }
-        store.catch_up(store_time(now));
+        store.catch_up(time.into());
     }
 
     // ── For clients ─────────────────────────────────────────────────────────────────────────────
@@ -133,7 +133,7 @@ impl StoreService {
     pub(crate) fn write(
         &mut self,
         node: &mut Node,
-        now: Instant,
+        time: Time,
         key: &[u8],
         value: Option<&[u8]>,
     ) -> Result<Version, WriteRejection> {
@@ -143,11 +143,11 @@ impl StoreService {
         let store = self.replica.store_mut();
         if let Some(thesis_sync) = &mut self.thesis_sync {
             let (version, rumor) =
-                thesis_sync.write((node, now), (store, store_time(now)), key, value)?;
+                thesis_sync.write((node, time.now), (store, time.into()), key, value)?;
             self.started_rumors.push(rumor);
             return Ok(version);
         }
-        let now = store_time(now);
+        let now = time.into();
         let WriteReceipt { at, .. } = match value {
             Some(value) => store.set(now, key, value, SetOptions::default())?,
             None => store.delete_unseen(now, key)?,
@@ -254,15 +254,9 @@ impl StoreService {
     }
 
     /// Lends the store to the Redis clients for one turn.
-    pub(crate) fn store_access(&mut self, now: Instant, is_leaving: bool) -> StoreAccess<'_> {
+    pub(crate) fn store_access(&mut self, time: Time, is_leaving: bool) -> StoreAccess<'_> {
         let (saved, disk_error) = (self.acknowledgeable(), self.disk_fault().map(HostFault::words));
-        StoreAccess {
-            replica: &mut self.replica,
-            now: store_time(now),
-            saved,
-            disk_error,
-            is_leaving,
-        }
+        StoreAccess { replica: &mut self.replica, now: time.into(), saved, disk_error, is_leaving }
     }
 
     /// Returns the number of the last change whose writes may be acknowledged.
@@ -296,27 +290,24 @@ impl StoreService {
 
     // ── Events ──────────────────────────────────────────────────────────────────────────────────
 
-    pub(crate) fn on_event(&mut self, now: Instant, event: &Event) {
-        self.note_successor(now, &event.fact);
-        self.note_absence(now, &event.fact);
+    pub(crate) fn on_event(&mut self, time: Time, event: &Event) {
+        self.note_successor(time.now, &event.fact);
+        self.note_absence(time.now, &event.fact);
         match &event.fact {
             Fact::Rumor { channel: Channel::BARE, payload, .. }
             | Fact::Message { channel: Channel::BARE, payload, .. } => {
                 let result =
-                    thesis_sync::apply_message(self.replica.store_mut(), store_time(now), payload);
+                    thesis_sync::apply_message(self.replica.store_mut(), time.into(), payload);
                 self.warn_on_error(result);
             }
             Fact::Rumor { .. } | Fact::Message { .. } => {
                 // The driver skips other channels, which belong to Pub/Sub, elections and other programs.
-                if let Some(result) =
-                    self.driver.on_event(&mut self.replica, store_time(now), event)
-                {
+                if let Some(result) = self.driver.on_event(&mut self.replica, time.into(), event) {
                     self.warn_on_error(result.map_err(|error| error.to_string()));
                 }
             }
             Fact::PeerState { channel: STORE, bytes, .. } => {
-                let result =
-                    thesis_sync::apply_state(self.replica.store_mut(), store_time(now), bytes);
+                let result = thesis_sync::apply_state(self.replica.store_mut(), time.into(), bytes);
                 self.warn_on_error(result);
             }
             // A server of a cell sets its role tag after it has joined, hence `Updated`.
@@ -353,10 +344,9 @@ impl StoreService {
 
     /// Sends this turn's replication messages and passes changes to the disk. Returns the rumours started, with their
     /// payloads.
-    pub(crate) fn on_turn(&mut self, ctl: &mut Ctl<'_>, key: NodeKey) -> Vec<(RumorId, Bytes)> {
-        let now = ctl.now();
+    pub(crate) fn on_turn(&mut self, node: &mut Node, time: Time) -> Vec<(RumorId, Bytes)> {
+        let now = time.now;
         if core::mem::take(&mut self.is_membership_new) {
-            let node = ctl.node(key);
             let own = node.local();
             let others = node.members().filter(|member| {
                 member.state.is_live() && has_store(member, &own) && member.name != own.name
@@ -367,20 +357,20 @@ impl StoreService {
                 (others.len() > 1).then(|| self.has_several_peers_since.unwrap_or(now));
             self.successor.take_if(|successor| addrs.contains(&successor.addr));
             self.disk.iter().for_each(|disk| disk.save_members(&addrs));
-            self.replica.set_members(store_time(now), others.iter().map(NodeName::as_bytes));
+            self.replica.set_members(time.into(), others.iter().map(NodeName::as_bytes));
         }
         match &mut self.thesis_sync {
-            Some(thesis_sync) => thesis_sync.refresh_state(ctl, key, self.replica.store()),
+            Some(thesis_sync) => thesis_sync.refresh_state(node, now, self.replica.store()),
             None => {
-                self.replica.store_mut().adopt_plain(store_time(now));
-                self.broadcast_writes(ctl, key);
+                self.replica.store_mut().adopt_plain(time.into());
+                self.broadcast_writes(node, now);
             }
         }
-        let has_bulk_progress = self.tick(now);
-        self.write_latency.on_turn(now, store_time(now), &mut self.replica);
-        self.driver.poll_handoff(&mut self.replica, now, store_time(now));
+        let has_bulk_progress = self.tick(time);
+        self.write_latency.on_turn(now, time.into(), &mut self.replica);
+        self.driver.poll_handoff(&mut self.replica, now, time.into());
         while let Some(message) = self.replica.poll() {
-            ctl.act(key, |node, now| self.driver.send(node, now, &message));
+            self.driver.send(node, now, &message);
         }
         if let Some(disk) = &mut self.disk {
             if self.replica.store().count_changes() > UNQUEUED_CHANGES_MAX {
@@ -394,17 +384,17 @@ impl StoreService {
     }
 
     /// Runs the store's timers and one step of its bulk writes. Returns whether a bulk write may have made progress.
-    fn tick(&mut self, now: Instant) -> bool {
+    fn tick(&mut self, time: Time) -> bool {
         let must_wait =
             self.bulk_writes.must_wait(self.disk.as_ref().map_or(0, Persistence::acknowledgeable));
         let store = self.replica.store_mut();
         store.pause_bulk_writes(must_wait);
         let has_bulk_progress = !must_wait && store.has_bulk_writes();
-        if store_time(now).steady_ms < self.replica.wake_at() {
+        if kv_store::Now::from(time).steady_ms < self.replica.wake_at() {
             return false;
         }
-        self.replica.tick(store_time(now));
-        self.absences.check(now, Duration::from_millis(self.store().covered_time_ms()));
+        self.replica.tick(time.into());
+        self.absences.check(time.now, Duration::from_millis(self.store().covered_time_ms()));
         if let Some(keys) = self.replica.take_repairs() {
             tracing::warn!(
                 keys,
@@ -430,11 +420,10 @@ impl StoreService {
     }
 
     /// Broadcasts the local writes since the last call, within the rate limits.
-    fn broadcast_writes(&mut self, ctl: &mut Ctl<'_>, key: NodeKey) {
-        let (node, now) = (ctl.node(key), ctl.now());
+    fn broadcast_writes(&mut self, node: &mut Node, now: Instant) {
         let admit_large = |len| self.large_rumors.try_admit(now, len);
         for part in self.driver.take_broadcasts(&mut self.replica, node, now, admit_large) {
-            let rumor = ctl.act(key, |node, now| node.broadcast(now, STORE, &part));
+            let rumor = node.broadcast(now, STORE, &part);
             self.started_rumors.extend(rumor.ok().map(|rumor| (rumor, part)));
         }
     }
@@ -458,11 +447,12 @@ impl Drop for StoreService {
 
 fn restore_store(
     name: &[u8],
+    time: Time,
     seed: [u8; 16],
     limits: Limits,
     saved: Saved,
 ) -> Result<Store, WireError> {
-    let new_origin = Origin { name: name.into(), generation: wall().ms() };
+    let new_origin = Origin { name: name.into(), generation: time.wall_ms };
     if saved.known.is_empty() {
         return Ok(Store::new(new_origin, limits, seed));
     }
@@ -470,9 +460,4 @@ fn restore_store(
     let can_continue = saved.is_whole && last_origin.name == new_origin.name;
     let own = if can_continue { last_origin } else { new_origin };
     Store::restore(&saved.known, saved.records, own, limits, seed)
-}
-
-/// Returns the current time in the store's form.
-fn store_time(now: Instant) -> Now {
-    Now { wall_ms: wall().ms(), steady_ms: now.as_micros() / 1_000 }
 }

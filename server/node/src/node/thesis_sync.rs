@@ -6,7 +6,6 @@ use kv_node_shared::thesis::{self, Snowflake};
 use kv_store::plain::{StateReader, Version, encode_state};
 use kv_store::{Now, Store};
 use rumormill::{BroadcastError, Channel, Instant, Node, RumorId};
-use rumormill_mio::{Ctl, NodeKey};
 
 use super::write::WriteRejection;
 use crate::channels::STORE;
@@ -49,20 +48,22 @@ impl ThesisSync {
     }
 
     /// Re-encodes the state sent in push/pull exchanges, if the store has changed.
-    pub(super) fn refresh_state(&mut self, ctl: &mut Ctl<'_>, key: NodeKey, store: &Store) {
-        let (began, digest) = (ctl.now(), store.digest());
-        if self.encoded_digest == digest || began < self.refresh_at {
+    pub(super) fn refresh_state(&mut self, node: &mut Node, now: Instant, store: &Store) {
+        let digest = store.digest();
+        if self.encoded_digest == digest || now < self.refresh_at {
             return;
         }
         self.encoded_digest = digest;
+        // The pause depends on the work of the processor, which only the real clock shows.
+        let began = tokio::time::Instant::now();
         match encode_state(store) {
-            Ok(state) => ctl.act(key, |node, _| node.set_channel_state(STORE, state)),
+            Ok(state) => node.set_channel_state(STORE, state),
             Err(error) => {
                 tracing::error!(%error, "the store cannot be encoded: new members get its previous state");
             }
         }
-        let cost = ctl.now().saturating_since(began);
-        self.refresh_at = ctl.now() + cost * PAUSE_FACTOR;
+        let cost = began.elapsed();
+        self.refresh_at = now + cost + cost * PAUSE_FACTOR;
     }
 
     /// Returns when [`refresh_state`](Self::refresh_state) must be called next.

@@ -1,0 +1,68 @@
+//! The clocks, the disk and the lookups of the machine on which a node runs.
+//!
+//! The node's logic reaches its machine only through these types, so the tests can run that logic in virtual time.
+
+use std::fmt::Debug;
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use kv_config::answers::HostFault;
+use kv_store::{Changes, Now};
+use rumormill::Instant;
+use rumormill_mio::LookupJob;
+
+use crate::disk::{Disk, SnapshotReply};
+
+/// A reading of both clocks.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Time {
+    /// The steady clock, which also drives the gossip layer.
+    pub(super) now: Instant,
+    /// The wall clock, in milliseconds since the Unix epoch.
+    pub(super) wall_ms: u64,
+}
+
+impl From<Time> for Now {
+    fn from(time: Time) -> Self {
+        Self { wall_ms: time.wall_ms, steady_ms: time.now.as_micros() / 1_000 }
+    }
+}
+
+/// The services of the operating system, apart from the disk.
+pub(super) trait Host: Debug {
+    /// Runs a lookup in the background, and gives the node a turn afterwards.
+    fn spawn_lookup(&self, job: LookupJob);
+    /// Returns the fault of a process that is short of file descriptors.
+    fn file_fault(&self) -> Option<HostFault>;
+}
+
+/// The writing side of a node's disk. The methods are those of [`Disk`], and none of them blocks.
+pub(super) trait StoreDisk: Debug {
+    fn pending_len_max(&self) -> usize;
+    fn write(&mut self, changes: Changes) -> u64;
+    fn write_ballot(&mut self, ballot: Bytes) -> u64;
+    fn save_members(&self, members: Vec<SocketAddr>);
+    fn request_snapshot(&self, reply: SnapshotReply);
+}
+
+impl StoreDisk for Disk {
+    fn pending_len_max(&self) -> usize {
+        self.pending_len_max()
+    }
+
+    fn write(&mut self, changes: Changes) -> u64 {
+        self.write(changes)
+    }
+
+    fn write_ballot(&mut self, ballot: Bytes) -> u64 {
+        self.write_ballot(ballot)
+    }
+
+    fn save_members(&self, members: Vec<SocketAddr>) {
+        self.save_members(members);
+    }
+
+    fn request_snapshot(&self, reply: SnapshotReply) {
+        self.request_snapshot(reply);
+    }
+}

@@ -1,0 +1,67 @@
+//! Restores a node's store and its vote from the content of its disk.
+
+use std::net::SocketAddr;
+
+use rumormill::{Instant, Node};
+use rumormill_group::votes::Ballot;
+
+use super::election::{Candidacy, Elector};
+use super::host::{StoreDisk, Time};
+use super::persistence::Persistence;
+use super::setup::{ExtraSettings, Storage};
+use super::store_service::StoreService;
+use crate::disk::{DiskError, Saved};
+
+/// A disk, with the content that it had when it was opened.
+pub(super) struct OpenedDisk {
+    pub(super) disk: Box<dyn StoreDisk>,
+    pub(super) saved: Saved,
+    pub(super) may_vote_be_outdated: bool,
+}
+
+/// Secret random numbers for the parts of a node.
+#[derive(Clone, Copy)]
+pub(super) struct RandomSeeds {
+    pub(super) store: [u8; 16],
+    pub(super) election: [u8; 32],
+}
+
+/// The parts of a node that continue from its last run. They are new if the node has no disk.
+pub(super) struct RestoredNode {
+    pub(super) started_at: Instant,
+    pub(super) store_service: StoreService,
+    /// Addresses of the nodes that were live at the end of the last run.
+    pub(super) members: Vec<SocketAddr>,
+    pub(super) elector: Option<Elector>,
+}
+
+/// Restores a node. That takes seconds for a large store, so read the clocks again afterwards.
+pub(super) fn restore(
+    node: &mut Node,
+    time: Time,
+    opened: Option<OpenedDisk>,
+    storage: &Storage,
+    extra: &ExtraSettings,
+    candidacy: Option<Candidacy>,
+    seeds: RandomSeeds,
+) -> Result<RestoredNode, DiskError> {
+    let foreign =
+        |reason| DiskError::Foreign { path: storage.data_dir.clone().unwrap_or_default(), reason };
+    let members = opened.as_ref().map(|it| it.saved.members.clone()).unwrap_or_default();
+    let vote = opened.as_ref().map(|it| it.saved.ballot.clone()).unwrap_or_default();
+    let may_be_outdated = opened.as_ref().is_some_and(|it| it.may_vote_be_outdated);
+    let disk = opened.map(|it| (Persistence::new(it.disk, storage.fsync), it.saved));
+    let mut store_service = StoreService::new(node, time, seeds.store, storage.limits(), disk)
+        .map_err(|error| foreign(error.to_string()))?;
+    store_service.start(time, extra.tombstone_time, extra.tombstone_memory);
+    let mut elector = None;
+    if let Some(candidacy) = candidacy {
+        let ballot =
+            if vote.is_empty() { Ok(Ballot::default()) } else { Ballot::from_bytes(&vote) };
+        let ballot =
+            ballot.map_err(|error| foreign(format!("its last vote cannot be read: {error}")))?;
+        elector =
+            Some(Elector::new(node, time.now, candidacy, ballot, may_be_outdated, seeds.election));
+    }
+    Ok(RestoredNode { started_at: time.now, store_service, members, elector })
+}
