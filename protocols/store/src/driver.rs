@@ -7,11 +7,15 @@
 //! notice skipped writes through anti-entropy, and fetch them over streams. Anti-entropy also repairs lost messages, so
 //! the driver never retransmits a message or reports a loss.
 
+mod handoff;
+
 use core::time::Duration;
 
 use bytes::Bytes;
 use rumormill::{Channel, Delivery, Event, EventKind, Instant, Node, NodeName, SendError};
 
+#[doc(hidden)]
+pub use self::handoff::{Handoff, HandoffFacts, Holders};
 use crate::exchange::{OutgoingMessage, Replica, SHORT_MAX};
 use crate::store::{Now, VALUE_LEN_MAX};
 use crate::wire::WireError;

@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use kv_store::driver::ReplicaDriver;
+use kv_store::driver::{Handoff, HandoffFacts, Holders, ReplicaDriver};
 use kv_store::{Limits, Now, Origin, Replica, SetOptions, Store};
 use rumormill_mio::rumormill::{Bytes, Channel, Event, EventKind, Instant, Node};
 use rumormill_mio::{App, Ctl, NodeKey, entropy, wall_clock};
@@ -21,6 +21,7 @@ pub(crate) struct StoreApp {
     driver: ReplicaDriver,
     /// Version of the member list that the replica knows.
     members_version: Option<u64>,
+    handoff: Handoff,
     handoff_deadline: Option<Instant>,
 }
 
@@ -42,18 +43,20 @@ impl StoreApp {
             replica,
             driver,
             members_version: None,
+            handoff: Handoff::new(Holders::Permanent),
             handoff_deadline: None,
         }
     }
 
     /// Applies the new writes, runs the replica's timers, and passes the replica's messages to the node.
     fn replicate(&mut self, node: &mut Node, now: Instant) {
-        let Self { replica, driver, .. } = self;
+        let Self { replica, driver, handoff, .. } = self;
         let time = store_time(now);
         if self.members_version.replace(node.members_version()) != Some(node.members_version()) {
             // Here every member has a store. In a mixed cluster, select the members by a tag.
-            let others = node.members().live().filter(|member| member.name != node.local().name);
-            replica.set_members(time, others.map(|member| member.name.as_bytes()));
+            let others = || node.members().live().filter(|member| member.name != node.local().name);
+            replica.set_members(time, others().map(|member| member.name.as_bytes()));
+            handoff.set_members(now, &others().map(|member| member.addr).collect::<Vec<_>>());
         }
         for (key, value) in self.writes.drain(..) {
             let (key, value) = (key.as_bytes(), value.as_bytes());
@@ -78,12 +81,17 @@ impl StoreApp {
     fn hand_off_and_leave(&mut self, ctl: &mut Ctl<'_>) {
         let deadline = *self.handoff_deadline.get_or_insert_with(|| {
             self.driver.start_handoff(&mut self.replica, ctl.now());
+            self.handoff.start(ctl.now());
             ctl.now() + HANDOFF_TIMEOUT
         });
+        let facts = HandoffFacts::default();
+        ctl.call(self.me, |node, now| {
+            self.handoff.seek_heir(node, now, &self.replica, facts, Vec::new())
+        });
+        if ctl.now() < deadline && !self.handoff.is_over(ctl.now(), &self.replica, facts) {
+            return;
+        }
         if !self.replica.is_handed_off() {
-            if ctl.now() < deadline {
-                return;
-            }
             eprintln!("no other member has confirmed the last writes");
         }
         self.driver.stop_handoff();
@@ -99,6 +107,7 @@ impl App for StoreApp {
         if let Some(Err(error)) = self.driver.on_event(&mut self.replica, time, &event) {
             eprintln!("a member sent an invalid message: {error}");
         }
+        self.handoff.on_event(ctl.now(), CHANNEL, &event.fact);
         match event.fact {
             EventKind::Joined { name, .. } => println!("{name} has joined"),
             EventKind::Left { name, .. } => println!("{name} has left"),

@@ -12,7 +12,7 @@ use kv_config::port_diagnosis::{CELL_JOINED, is_cell_at, why_not_joined};
 use kv_config::terminal::escape;
 use kv_node_shared::{Arrival, Observer, wall, wall_before};
 use rumormill::wire::stream::StreamError;
-use rumormill::{Event, Fact, Instant, Member, Node, SEEDS_MAX};
+use rumormill::{Event, Fact, Instant, Member, Node};
 use rumormill_host::throttle::Throttle;
 use rumormill_mio::{RuntimeStats, SeedChanges, SeedNames};
 use tokio::sync::oneshot;
@@ -395,36 +395,6 @@ impl KvApp {
         self.leave.ending(node)
     }
 
-    fn continue_drain(&mut self, node: &mut Node, time: Time) {
-        if self.leave.drain_deadline().is_none() {
-            return;
-        }
-        self.seek_handoff_target(node, time);
-        let Self { leave, store_service, clients, .. } = self;
-        leave.continue_drain(node, time.now, store_service, clients.as_mut());
-    }
-
-    /// Contacts the nodes that could take over the store, but are not live members here.
-    fn seek_handoff_target(&mut self, node: &mut Node, time: Time) {
-        if !self.store_service.needs_handoff(time.now) || !self.leave.take_due_search(time.now) {
-            return;
-        }
-        // The reservation of a successor's name may outlast our time limit.
-        node.admit_successors(time.now);
-        // Such a successor also repeats its claim too rarely, so we fetch the claim.
-        let mut targets = self.name_conflicts.claimants();
-        if node.live_members() == 1 {
-            // Dead and departed members may be back at their old addresses.
-            let gone = node.members().filter(|member| !member.state.is_live());
-            targets.extend(gone.map(|member| (member.name.clone(), member.addr)));
-        }
-        targets.truncate(SEEDS_MAX);
-        // A plain join would hand the store to whichever cluster has one of these addresses by now.
-        for (name, addr) in targets {
-            node.seek_member(time.now, &name, addr);
-        }
-    }
-
     fn leave_and_reply(&mut self, time: Time, reply: oneshot::Sender<LeaveReport>) {
         self.leave.add_reply(reply);
         self.leave(time);
@@ -590,7 +560,8 @@ impl KvApp {
         self.route_log.on_turn(time.now, node);
         self.drive_election(node, time);
         // This follows all parts that broadcast, because the gossip layer refuses broadcasts once it leaves.
-        self.continue_drain(node, time);
+        let Self { leave, store_service, clients, name_conflicts, .. } = self;
+        leave.continue_drain(node, time.now, store_service, clients.as_mut(), name_conflicts);
         self.watchers
             .settle(time.now, self.store_service.digest(), |key| self.store_service.get(key));
     }

@@ -10,11 +10,9 @@ use std::time::Duration;
 use rumormill::{Abandoned, Instant, LEAVE_LIMIT, Node, drain_limit};
 use tokio::sync::oneshot;
 
+use super::name_conflicts::NameConflicts;
 use super::store_service::{HandoffOutcome, StoreService};
 use crate::resp::Clients;
-
-/// Interval at which a node that lacks an heir contacts the nodes that could become one.
-const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The way in which a node has stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +29,6 @@ pub(super) struct Leave {
     limit: Duration,
     step: Step,
     is_aborted: bool,
-    search_at: Instant,
     /// Requests that wait for the report.
     replies: Vec<oneshot::Sender<LeaveReport>>,
 }
@@ -52,7 +49,6 @@ impl Leave {
             limit: limit.unwrap_or(LEAVE_LIMIT),
             step: Step::Staying,
             is_aborted: false,
-            search_at: Instant::ZERO,
             replies: Vec::new(),
         }
     }
@@ -95,15 +91,6 @@ impl Leave {
         Some(since + drain_limit(self.limit))
     }
 
-    /// Returns whether a search for an heir is due, and if so schedules the next search.
-    pub(super) fn take_due_search(&mut self, now: Instant) -> bool {
-        let is_due = self.search_at <= now;
-        if is_due {
-            self.search_at = now + SEARCH_INTERVAL;
-        }
-        is_due
-    }
-
     /// Makes the gossip layer leave once the node has drained, or has run out of time.
     pub(super) fn continue_drain(
         &mut self,
@@ -111,11 +98,12 @@ impl Leave {
         now: Instant,
         store: &mut StoreService,
         clients: Option<&mut Clients>,
+        conflicts: &NameConflicts,
     ) {
         let Step::Draining { since } = self.step else { return };
         let waited = now.saturating_since(since);
         // The handoff goes on for as long as messages wait, because its heir may leave in that time.
-        let is_drained = store.is_drained(now, waited)
+        let is_drained = store.continue_handoff(node, now, conflicts.claimants())
             && !clients.as_deref().is_some_and(Clients::has_unsent_messages);
         if !is_drained && waited < drain_limit(self.limit) {
             return;

@@ -117,8 +117,11 @@ impl NameConflicts {
     }
 
     /// Returns the nodes that have recently claimed the name of a member.
-    pub(super) fn claimants(&self) -> Vec<(NodeName, SocketAddr)> {
-        self.duplicates.iter().map(|(&addr, duplicate)| (duplicate.name.clone(), addr)).collect()
+    pub(super) fn claimants(&self) -> Vec<(NodeName, Option<SocketAddr>)> {
+        self.duplicates
+            .iter()
+            .map(|(&addr, duplicate)| (duplicate.name.clone(), Some(addr)))
+            .collect()
     }
 
     /// Returns whether another node owns this node's name.

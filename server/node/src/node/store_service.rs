@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv_config::answers::HostFault;
 use kv_config::member_role::is_node;
-use kv_store::driver::ReplicaDriver;
+use kv_store::driver::{Handoff, Holders, ReplicaDriver};
 use kv_store::plain::{Entry, Version};
 use kv_store::{Limits, Origin, Replica, SetOptions, Store, WireError, WriteReceipt};
 use rumormill::{Channel, Event, Fact, Instant, Member, Node, NodeName, RumorId};
@@ -23,7 +23,6 @@ use rumormill_host::throttle::Throttle;
 use absences::Absences;
 use bulk_writes::BulkWriteTracker;
 pub(super) use handoff::HandoffOutcome;
-use handoff::Successor;
 
 use super::host::Time;
 use super::large_rumors::LargeRumorLimiter;
@@ -66,9 +65,7 @@ pub(crate) struct StoreService {
     large_rumors: LargeRumorLimiter,
     is_membership_new: bool,
     warning_throttle: Throttle,
-    successor: Option<Successor>,
-    /// Time since which at least two other nodes have been live.
-    has_several_peers_since: Option<Instant>,
+    handoff: Handoff,
     disk: Option<Persistence>,
     bulk_writes: BulkWriteTracker,
     absences: Absences,
@@ -105,8 +102,7 @@ impl StoreService {
             large_rumors: LargeRumorLimiter::default(),
             is_membership_new: true,
             warning_throttle: Throttle::default(),
-            successor: None,
-            has_several_peers_since: None,
+            handoff: Handoff::new(Holders::Permanent),
             disk,
             bulk_writes: BulkWriteTracker::default(),
             absences: Absences::default(),
@@ -291,7 +287,7 @@ impl StoreService {
     // ── Events ──────────────────────────────────────────────────────────────────────────────────
 
     pub(crate) fn on_event(&mut self, time: Time, event: &Event) {
-        self.note_successor(time.now, &event.fact);
+        self.handoff.on_event(time.now, STORE, &event.fact);
         self.note_absence(time.now, &event.fact);
         match &event.fact {
             Fact::Rumor { channel: Channel::BARE, payload, .. }
@@ -353,9 +349,7 @@ impl StoreService {
             });
             let (others, addrs): (Vec<NodeName>, Vec<SocketAddr>) =
                 others.map(|member| (member.name.clone(), member.addr)).unzip();
-            self.has_several_peers_since =
-                (others.len() > 1).then(|| self.has_several_peers_since.unwrap_or(now));
-            self.successor.take_if(|successor| addrs.contains(&successor.addr));
+            self.handoff.set_members(now, &addrs);
             self.disk.iter().for_each(|disk| disk.save_members(&addrs));
             self.replica.set_members(time.into(), others.iter().map(NodeName::as_bytes));
         }

@@ -1,31 +1,11 @@
-//! Decides for how long a leaving node waits until other nodes have its keys. The caller enforces the leave's time limit.
+//! Connects the store's handoff to a leaving node, and describes the outcome.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
-use rumormill::{Delivery, Fact, Instant, Sender};
+use kv_store::driver::HandoffFacts;
+use rumormill::{Instant, Node, NodeName};
 
 use super::StoreService;
-use crate::channels::STORE;
-
-/// Maximum time to wait for all members to acknowledge this node's writes. After that, one member is enough.
-const ALL_ACKS_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time for which several nodes must all be silent before this node concludes that nothing reaches it.
-const DEAF_AFTER: Duration = Duration::from_secs(2);
-/// Time for which the last node waits for members that have gone, because they may be restarting.
-const RETURN_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time after its last message for which a successor is expected. It sends its status to some member every second.
-const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// A node that has sent us messages of the store, but is not a member here yet.
-///
-/// Typically it has restarted at a new address, while its name is still reserved for the old address. Remembering the
-/// latest such node is enough, because the others keep sending.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Successor {
-    pub(super) addr: SocketAddr,
-    heard_at: Instant,
-}
 
 /// Outcome of the handoff: how many members have all writes of the leaving node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,32 +38,6 @@ impl core::fmt::Display for HandoffOutcome {
 }
 
 impl StoreService {
-    pub(super) const fn note_successor(&mut self, now: Instant, fact: &Fact) {
-        // Only datagrams count, because the source port of a stream never matches a member's address.
-        if let Fact::Message {
-            from: Sender::Addr(addr),
-            channel: STORE,
-            delivery: Delivery::BestEffort,
-            ..
-        } = *fact
-        {
-            self.successor = Some(Successor { addr, heard_at: now });
-        }
-    }
-
-    fn expects_successor(&self, now: Instant) -> bool {
-        self.successor.is_some_and(|successor| now < successor.heard_at + SUCCESSOR_TIMEOUT)
-    }
-
-    /// Returns whether answers evidently do not reach this node, for example because its host has lost its address. A single
-    /// silent node proves nothing, because that node may be stalled.
-    fn is_deaf(&self, now: Instant, waited: Duration) -> bool {
-        self.replica.is_isolated()
-            && !self.expects_successor(now)
-            && waited >= DEAF_AFTER
-            && self.has_several_peers_since.is_some_and(|since| now >= since + DEAF_AFTER)
-    }
-
     fn is_on_disk(&self) -> bool {
         self.disk.is_some() && self.disk_fault().is_none()
     }
@@ -91,30 +45,20 @@ impl StoreService {
     /// Starts asking the members which writes they have, until [`finish_handoff`](Self::finish_handoff).
     pub(crate) fn start_handoff(&mut self, now: Instant) {
         self.driver.start_handoff(&mut self.replica, now);
+        self.handoff.start(now);
     }
 
-    /// Returns whether keys would be lost if the node stopped now, although another node may yet take them.
-    pub(crate) fn needs_handoff(&self, now: Instant) -> bool {
-        if self.is_on_disk() || !self.replica.lacks_heir() {
-            return false;
-        }
-        let is_cluster_ending = self.replica.is_handed_off() || self.replica.is_cluster_leaving();
-        !is_cluster_ending || self.expects_successor(now)
-    }
-
-    /// Returns whether the store has nothing more to wait for. `waited` is the time since the start of the handoff.
-    pub(crate) fn is_drained(&self, now: Instant, waited: Duration) -> bool {
-        let members = self.replica.members();
-        // A deaf node can find no heir, and its leave message should go out before the others declare it dead. It still waits
-        // for its own writes below, and reports that nobody has confirmed the other keys.
-        if self.needs_handoff(now) && !self.is_deaf(now, waited) {
-            return members == 0 && !self.expects_successor(now) && waited >= RETURN_TIMEOUT;
-        }
-        let written = self.store().last_write();
-        let acked_by = self.replica.count_acks(written);
-        let is_replicated =
-            written == 0 || acked_by == members || acked_by > 0 && waited >= ALL_ACKS_TIMEOUT;
-        is_replicated && !self.store().has_bulk_writes()
+    /// Looks for an heir, also among the `claimants` of members' names. Returns whether there is nothing more to wait for.
+    pub(crate) fn continue_handoff(
+        &mut self,
+        node: &mut Node,
+        now: Instant,
+        claimants: Vec<(NodeName, Option<SocketAddr>)>,
+    ) -> bool {
+        let mut facts = HandoffFacts::default();
+        facts.is_durable = self.is_on_disk();
+        self.handoff.seek_heir(node, now, &self.replica, facts, claimants);
+        self.handoff.is_over(now, &self.replica, facts)
     }
 
     /// Ends the handoff, whether or not the store has drained.
