@@ -67,6 +67,19 @@ def second_signal(context: Context) -> None:
     expect("no other member has all that it wrote" in holder.log(), "the log hides the loss")
 
 
+def decommission(context: Context) -> None:
+    """A node can be removed with its disk only once another node has its keys."""
+    holder = context.node("holder", data_dir=context.folder / "data")
+    expect(holder.put("/kv/colour", "red").ok, "the write is refused")
+    expect(holder.cli("leave", "--decommission").code == EXIT_LOSSES, "the only copy may be deleted")
+    holder.wait()
+    holder.start()
+    heir = context.node("heir", join=[holder])
+    heir.wait_ready()
+    left = holder.cli("leave", "--decommission")
+    expect(left.ok and heir.get("/kv/colour").body == b"red", "the key was not handed over:", left.text)
+
+
 def restarted_cache(context: Context) -> None:
     """A restarted cache does not count the keys that had expired before."""
     flags = ["--cache", "--maxmemory", "2mb", "--maxmemory-policy", "allkeys-lru", "--tombstone-memory", "64mb"]
@@ -84,4 +97,4 @@ def restarted_cache(context: Context) -> None:
 
 
 if __name__ == "__main__":
-    main(closed_log, signal_after_command, second_signal, restarted_cache)
+    main(closed_log, signal_after_command, second_signal, decommission, restarted_cache)

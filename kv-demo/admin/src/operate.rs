@@ -226,10 +226,11 @@ pub fn leave_as(
     format: MembersFormat,
     out: &mut impl Write,
 ) -> Result<(), OperateError> {
-    leave_and_report_losses(addr, wait, format, out).map(drop)
+    leave_and_report_losses(addr, wait, false, format, out).map(drop)
 }
 
 /// Like [`leave`], with a choice of the output format. Returns whether the node has given up keys or messages.
+/// If the call `decommissions` the node, the keys that only its disk has count as given up.
 ///
 /// # Errors
 ///
@@ -237,12 +238,14 @@ pub fn leave_as(
 pub fn leave_and_report_losses(
     addr: &SeedAddr,
     wait: Duration,
+    decommissions: bool,
     format: MembersFormat,
     out: &mut impl Write,
 ) -> Result<bool, OperateError> {
     let clock = Clock::start();
     let node = NodeClient::with_timeout(addr.clone(), wait).members()?.node;
-    let (told, has_losses) = match NodeClient::with_timeout(addr.clone(), wait).leave() {
+    let (told, has_losses) = match NodeClient::with_timeout(addr.clone(), wait).leave(decommissions)
+    {
         Err(RequestError::Late { .. }) => return Err(OperateError::HandingOver),
         told => told?,
     };

@@ -60,13 +60,22 @@ pub(crate) struct LeaveArgs {
     /// Maximum time to wait until the node has left and stopped
     #[arg(long, value_name = "TIME", value_parser = values::millis, default_value = "30s")]
     timeout: u32,
+    /// Succeed only once another node has all keys, so that you can delete this node's --data-dir afterwards
+    #[arg(long)]
+    decommission: bool,
 }
 
 impl LeaveArgs {
     /// Makes the node leave, and returns whether it has given up keys or messages.
     pub(crate) fn run(&self) -> Result<bool, OperateError> {
         let out = &mut io::stdout().lock();
-        operate::leave_and_report_losses(&self.http, millis(self.timeout), format(), out)
+        operate::leave_and_report_losses(
+            &self.http,
+            millis(self.timeout),
+            self.decommission,
+            format(),
+            out,
+        )
     }
 }
 

@@ -23,7 +23,7 @@ use super::election::Elector;
 use super::host::{Host, Time};
 use super::joins::Joins;
 use super::leader;
-use super::leave::{Ending, Leave, LeaveReport};
+use super::leave::{Ending, Leave};
 use super::name_conflicts::{self, NameConflicts};
 use super::restore::RestoredNode;
 use super::route_log::RouteLog;
@@ -395,11 +395,6 @@ impl KvApp {
         self.leave.ending(node)
     }
 
-    fn leave_and_reply(&mut self, time: Time, reply: oneshot::Sender<LeaveReport>) {
-        self.leave.add_reply(reply);
-        self.leave(time);
-    }
-
     fn on_attempt_finished(&mut self, node: &mut Node, seed: SocketAddr) {
         // A member remembered from the last run is tried only once, because its address may go to another cluster later.
         if self.startup.on_attempt_finished(seed) && !self.is_seed(seed) {
@@ -527,7 +522,13 @@ impl KvApp {
             }
             Command::Leave => self.leave(time),
             Command::AbortLeave => self.abort_leave(node, time),
-            Command::LeaveAndReply { reply } => self.leave_and_reply(time, reply),
+            Command::LeaveAndReply { decommissions, reply } => {
+                if decommissions {
+                    self.leave.decommission(&mut self.store_service);
+                }
+                self.leave.add_reply(reply);
+                self.leave(time);
+            }
             Command::SetKeys { ring, reply } => {
                 *node.keyring_mut() = ring;
                 let _ = reply.send(());

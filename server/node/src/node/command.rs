@@ -78,6 +78,8 @@ pub(crate) enum Command {
     AbortLeave,
     /// Leaves the cluster gracefully and stops.
     LeaveAndReply {
+        /// Whether the node's disk will be deleted, so that another node must take all keys.
+        decommissions: bool,
         /// Receives the outcome once the leave message has been sent.
         reply: oneshot::Sender<LeaveReport>,
     },

@@ -80,6 +80,15 @@ impl Leave {
         Some(LeaveReport { gossip: node.abandoned(), ..report })
     }
 
+    /// Makes the leave succeed only if another node has all keys, because the disk will be deleted.
+    pub(super) const fn decommission(&mut self, store: &mut StoreService) {
+        store.discard_disk();
+        // An earlier request may have ended the handoff already, and has then counted on the disk.
+        if let Step::Announcing(report) = &mut self.step {
+            report.handoff.discard_disk();
+        }
+    }
+
     /// Registers a request that gets the report when the node has left.
     pub(super) fn add_reply(&mut self, reply: oneshot::Sender<LeaveReport>) {
         self.replies.push(reply);
@@ -146,7 +155,7 @@ pub(crate) struct LeaveReport {
 impl LeaveReport {
     /// Returns whether the node has given up keys or messages that it had acknowledged.
     pub(crate) const fn has_losses(&self) -> bool {
-        self.handoff.may_lose_keys || self.unsent > 0 || !self.gossip.is_empty()
+        self.handoff.may_lose_keys() || self.unsent > 0 || !self.gossip.is_empty()
     }
 }
 

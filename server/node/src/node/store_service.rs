@@ -66,6 +66,8 @@ pub(crate) struct StoreService {
     is_membership_new: bool,
     warning_throttle: Throttle,
     handoff: Handoff,
+    /// Whether the operator will delete the disk after the leave.
+    is_disk_discarded: bool,
     disk: Option<Persistence>,
     bulk_writes: BulkWriteTracker,
     absences: Absences,
@@ -103,6 +105,7 @@ impl StoreService {
             is_membership_new: true,
             warning_throttle: Throttle::default(),
             handoff: Handoff::new(Holders::Permanent),
+            is_disk_discarded: false,
             disk,
             bulk_writes: BulkWriteTracker::default(),
             absences: Absences::default(),

@@ -174,13 +174,35 @@ pub(super) async fn forget(
     }
 }
 
-/// Responds once the leave message has been sent; the process exits right afterwards.
+/// The header that reports losses, and the text of the report.
+type LeaveResponse = Result<([(&'static str, &'static str); 1], String), HttpError>;
+
 pub(super) async fn leave(
     State(state): State<HttpState>,
     Operator(permit): Operator,
-) -> Result<([(&'static str, &'static str); 1], String), HttpError> {
+) -> LeaveResponse {
+    leave_and_report(&state, &permit, false).await
+}
+
+/// Leaves without counting on the disk. This is no parameter of `/leave`, because release 0.1.6 would ignore a parameter, and
+/// report a success.
+pub(super) async fn decommission(
+    State(state): State<HttpState>,
+    Operator(permit): Operator,
+) -> LeaveResponse {
+    leave_and_report(&state, &permit, true).await
+}
+
+/// Responds once the leave message has been sent; the process exits right afterwards.
+async fn leave_and_report(
+    state: &HttpState,
+    permit: &Permit,
+    decommissions: bool,
+) -> LeaveResponse {
     permit.record_change(None);
-    let report = send_command(&state.handle, |reply| Command::LeaveAndReply { reply }).await?;
+    let report =
+        send_command(&state.handle, |reply| Command::LeaveAndReply { decommissions, reply })
+            .await?;
     // The status stays 200 despite losses, because the node has left and the request must not be repeated.
     let losses = (LEAVE_LOSSES, if report.has_losses() { "true" } else { "false" });
     Ok(([losses], format!("the node has left the cluster: {report}\n")))

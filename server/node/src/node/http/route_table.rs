@@ -79,6 +79,7 @@ static OWN_ROUTES: &[Route] = &[
     route!("POST", "/join", OPERATE, operate::join),
     route!("POST", "/forget", OPERATE, operate::forget),
     route!("POST", "/leave", OPERATE, operate::leave),
+    route!("POST", "/decommission", OPERATE, operate::decommission),
     route!("GET", "/keys", OPERATE, keys::list),
     route!("POST", "/keys/install", OPERATE, keys::install),
     route!("POST", "/keys/use", OPERATE, keys::make_primary),

@@ -14,15 +14,26 @@ pub(crate) struct HandoffOutcome {
     acked_by: usize,
     members: usize,
     is_on_disk: bool,
-    /// True if the node has no disk, and no member that stays has confirmed all of the node's keys.
-    pub(crate) may_lose_keys: bool,
+    /// True if no member that stays has confirmed all of the node's keys.
+    lacks_heir: bool,
+}
+
+impl HandoffOutcome {
+    pub(crate) const fn may_lose_keys(&self) -> bool {
+        self.lacks_heir && !self.is_on_disk
+    }
+
+    /// Stops counting on the node's disk.
+    pub(crate) const fn discard_disk(&mut self) {
+        self.is_on_disk = false;
+    }
 }
 
 impl core::fmt::Display for HandoffOutcome {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        let Self { written, acked_by, members, is_on_disk, may_lose_keys } = self;
+        let Self { written, acked_by, members, is_on_disk, .. } = self;
         match (written, acked_by, members) {
-            (0, ..) | (_, 1.., _) if *may_lose_keys => f.write_str(
+            (0, ..) | (_, 1.., _) if self.may_lose_keys() => f.write_str(
                 "no member that stays has confirmed all of its keys, so some may be lost",
             ),
             (0, ..) => f.write_str("it has written nothing that must be handed over"),
@@ -39,7 +50,12 @@ impl core::fmt::Display for HandoffOutcome {
 
 impl StoreService {
     fn is_on_disk(&self) -> bool {
-        self.disk.is_some() && self.disk_fault().is_none()
+        self.disk.is_some() && self.disk_fault().is_none() && !self.is_disk_discarded
+    }
+
+    /// Makes the handoff wait for an heir as if the node had no disk. The node still writes to its disk.
+    pub(crate) const fn discard_disk(&mut self) {
+        self.is_disk_discarded = true;
     }
 
     /// Starts asking the members which writes they have, until [`finish_handoff`](Self::finish_handoff).
@@ -70,7 +86,7 @@ impl StoreService {
             acked_by: self.replica.count_acks(written),
             members: self.replica.members(),
             is_on_disk: self.is_on_disk(),
-            may_lose_keys: !self.is_on_disk() && self.replica.lacks_heir(),
+            lacks_heir: self.replica.lacks_heir(),
         }
     }
 }
