@@ -40,6 +40,10 @@ const FORMAT_KEY: &str = "format";
 const ORIGIN_STATE_KEY: &str = "known";
 const CLOSED_KEY: &str = "closed";
 const MEMBERS_KEY: &str = "members";
+/// Key of the members by name. Unlike the addresses under [`MEMBERS_KEY`], they include dead members.
+const ROSTER_KEY: &str = "roster";
+/// Key of the creation time of the file into which the roster was written.
+const ROSTER_FILE_KEY: &str = "roster file";
 const BALLOT_KEY: &str = "ballot";
 /// Key of the creation time of the file into which the vote was written. A copy of that file has another creation time.
 const BALLOT_FILE_KEY: &str = "ballot file";
@@ -172,6 +176,8 @@ pub struct Disk {
     writer: storage::WorkerThread<Job>,
     written: u64,
     free_space: FreeSpace,
+    /// The roster at the start. It is empty in a copy, which may be meant for a trial outside the cluster.
+    pub(crate) roster: Bytes,
     may_vote_be_outdated: bool,
 }
 
@@ -205,8 +211,14 @@ impl Disk {
             return Err(DiskError::Newer { path, found });
         }
         let creation_time = creation_time(&path);
-        let DatabaseContent { saved: mut content, mut position, is_closed, is_copy, data_len } =
-            read_content(&database, &creation_time).map_err(open_error)?;
+        let DatabaseContent {
+            saved: mut content,
+            mut position,
+            is_closed,
+            is_copy,
+            roster,
+            data_len,
+        } = read_content(&database, &creation_time).map_err(open_error)?;
         let (mut watermark, positions) = Watermark::open(&watermark_path).map_err(folder_error)?;
         // The backup of a store without keys is empty too, but unlike a new file it is marked as closed.
         let is_backup = is_closed && position.is_none();
@@ -252,7 +264,7 @@ impl Disk {
             Writer::new(files, fsync, free_space.clone(), on_synced).map_err(folder_error)?;
         let writer =
             storage::WorkerThread::start(move |work: &_| writer.run(work)).map_err(folder_error)?;
-        Ok((Self { writer, written: 0, free_space, may_vote_be_outdated }, content))
+        Ok((Self { writer, written: 0, free_space, roster, may_vote_be_outdated }, content))
     }
 
     /// Returns whether the node may have voted after [`Saved::ballot`], because the store was restored or damaged.
@@ -285,6 +297,11 @@ impl Disk {
     /// Requests a snapshot that contains all changes queued so far.
     pub(crate) fn request_snapshot(&self, reply: SnapshotReply) {
         self.writer.send(Job::Snapshot(reply));
+    }
+
+    /// Stores the encoded members for which the node searches after a restart.
+    pub(crate) fn save_roster(&self, roster: Bytes) {
+        self.writer.send(Job::Roster(roster));
     }
 
     /// Stores the addresses of known members, to rejoin them after a restart.
@@ -358,13 +375,14 @@ struct DatabaseContent {
     is_closed: bool,
     /// The file is a backup or another copy, or has descended from one since the last vote.
     is_copy: bool,
+    roster: Bytes,
     /// Size of all keys and records in bytes.
     data_len: usize,
 }
 
 fn read_content(database: &Database, creation_time: &str) -> Result<DatabaseContent, StorageError> {
     let (mut saved, mut data_len) = (Saved::default(), 0);
-    let (position, is_closed, is_copy);
+    let (position, is_closed, is_copy, roster);
     // Creates the tables of a new file.
     let writing = database.begin_write()?;
     {
@@ -384,6 +402,8 @@ fn read_content(database: &Database, creation_time: &str) -> Result<DatabaseCont
             is_closed && (position.is_none() || (!creation_time.is_empty() && !saved.is_whole));
         let ballot_file = get(BALLOT_FILE_KEY)?;
         is_copy = is_closed_copy || (!ballot_file.is_empty() && ballot_file != creation_time);
+        roster =
+            if get(ROSTER_FILE_KEY)? == creation_time { get(ROSTER_KEY)? } else { Bytes::new() };
         let members = String::from_utf8_lossy(&get(MEMBERS_KEY)?).into_owned();
         saved.members = members.lines().filter_map(|addr| addr.parse().ok()).collect();
         for item in writing.open_table(ITEMS)?.iter()? {
@@ -393,7 +413,7 @@ fn read_content(database: &Database, creation_time: &str) -> Result<DatabaseCont
         }
     }
     writing.commit()?;
-    Ok(DatabaseContent { saved, position, is_closed, is_copy, data_len })
+    Ok(DatabaseContent { saved, position, is_closed, is_copy, roster, data_len })
 }
 
 /// Returns a random id for a new database.
@@ -534,6 +554,18 @@ mod tests {
             assert_eq!(saved.members.len(), 1);
             assert_eq!(store(saved).digest(), written.digest());
         }
+    }
+
+    #[test]
+    fn a_roster_survives_a_restart_but_not_a_copy() {
+        let (folder, copy) = (Folder::new("roster"), Folder::new("roster-copy"));
+        open(&folder, Fsync::No).unwrap().0.save_roster("members".into());
+        assert_eq!(open(&folder, Fsync::No).unwrap().0.roster, "members");
+        fs::copy(folder.0.join(FILE), copy.0.join(FILE)).unwrap();
+        // Some file systems have no creation times, or only coarse ones.
+        let is_recognisable =
+            creation_time(&folder.0.join(FILE)) != creation_time(&copy.0.join(FILE));
+        assert_eq!(open(&copy, Fsync::No).unwrap().0.roster.is_empty(), is_recognisable);
     }
 
     #[test]

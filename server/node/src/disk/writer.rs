@@ -22,7 +22,7 @@ use super::progress::Progress;
 use super::sort::last_changes_by_key;
 use super::{
     ABOUT, BALLOT_FILE_KEY, BALLOT_KEY, CLOSED_ELSEWHERE, CLOSED_KEY, Fsync, ITEMS, MEMBERS_KEY,
-    ORIGIN_STATE_KEY, POSITION_KEY, creation_time,
+    ORIGIN_STATE_KEY, POSITION_KEY, ROSTER_FILE_KEY, ROSTER_KEY, creation_time,
 };
 
 /// Size of pending changes, in bytes, that triggers a write before the fsync delay has passed.
@@ -44,6 +44,7 @@ const RETRY_FACTOR: u32 = 10;
 pub(super) enum Job {
     Write { number: u64, changes: Changes },
     Members(Vec<SocketAddr>),
+    Roster(Bytes),
     Ballot { number: u64, ballot: Bytes },
     Snapshot(SnapshotReply),
 }
@@ -81,6 +82,7 @@ struct PendingChanges {
     keys: Vec<(Bytes, Option<Bytes>)>,
     known: Option<Bytes>,
     members: Option<Vec<SocketAddr>>,
+    roster: Option<Bytes>,
     ballot: Option<Bytes>,
     /// Requests for a snapshot, which must contain these changes.
     snapshots: Vec<SnapshotReply>,
@@ -103,6 +105,7 @@ impl PendingChanges {
             }
             Job::Snapshot(reply) => self.snapshots.push(reply),
             Job::Members(members) => self.members = Some(members),
+            Job::Roster(roster) => self.roster = Some(roster),
             Job::Ballot { number, ballot } => {
                 (self.last, self.ballot) = (Some(number), Some(ballot));
             }
@@ -307,6 +310,10 @@ impl Writer {
             if let Some(members) = &pending.members {
                 let lines: Vec<_> = members.iter().map(ToString::to_string).collect();
                 about.insert(MEMBERS_KEY, lines.join("\n").as_bytes())?;
+            }
+            if let Some(roster) = &pending.roster {
+                about.insert(ROSTER_KEY, &roster[..])?;
+                about.insert(ROSTER_FILE_KEY, self.creation_time.as_bytes())?;
             }
             if let Some(ballot) = &pending.ballot {
                 about.insert(BALLOT_KEY, &ballot[..])?;

@@ -26,6 +26,7 @@ use super::leader;
 use super::leave::{Ending, Leave};
 use super::name_conflicts::{self, NameConflicts};
 use super::restore::RestoredNode;
+use super::roster::Roster;
 use super::route_log::RouteLog;
 use super::seeds;
 use super::snapshot::NodeSnapshot;
@@ -81,6 +82,8 @@ pub(crate) struct KvApp {
     /// Seeds that were given as addresses; they are retried indefinitely.
     seeds: Vec<SocketAddr>,
     silent_seeds: SilentSeeds,
+    /// `None` if the node has no disk.
+    roster: Option<Roster>,
     joins: Joins,
     startup: Startup,
     name_conflicts: NameConflicts,
@@ -96,11 +99,11 @@ impl KvApp {
         restored: RestoredNode,
         settings: AppSettings,
     ) -> Self {
-        let RestoredNode { started_at, mut store_service, members, elector } = restored;
+        let RestoredNode { started_at, mut store_service, members, roster, elector } = restored;
         let AppSettings { host, seeds, seed_names, random_seed, uses_steady_view, leave_timeout } =
             settings;
         node.join(time.now, &seeds);
-        // Each member is tried once, because a member that has moved is found through the others.
+        // Each address is tried once. Afterwards the roster searches for the members by name.
         node.join(time.now, &members);
         let contacted =
             seeds.iter().chain(&members).copied().filter(|&seed| seed != node.local().addr);
@@ -126,6 +129,7 @@ impl KvApp {
             has_seed_answered: false,
             seeds,
             silent_seeds: SilentSeeds::default(),
+            roster,
             joins: Joins::default(),
             startup,
             name_conflicts: NameConflicts::default(),
@@ -303,6 +307,18 @@ impl KvApp {
         node.stop_joining(&spare);
     }
 
+    fn poll_roster(&mut self, node: &mut Node, now: Instant) {
+        // If a whole cluster is shut down, all nodes see each other leave. They must still find each other afterwards.
+        if let Some(roster) = &mut self.roster
+            && !self.leave.has_begun()
+        {
+            if let Some(encoded) = roster.update(node, now) {
+                self.store_service.save_roster(encoded);
+            }
+            roster.search(node, now);
+        }
+    }
+
     fn join_once(
         &mut self,
         node: &mut Node,
@@ -369,10 +385,11 @@ impl KvApp {
         }
     }
 
-    fn forget(&self, node: &mut Node, time: Time, name: &str) -> bool {
+    fn forget(&mut self, node: &mut Node, time: Time, name: &str) -> bool {
         let named = |member: &Member<'_>| names::is_called(member.name, name);
         let found = node.members().find(named).map(|member| member.name.clone());
-        found.is_some_and(|name| node.forget(time.now, &name))
+        let was_saved = self.roster.as_mut().is_some_and(|roster| roster.forget(name));
+        found.is_some_and(|name| node.forget(time.now, &name)) || was_saved
     }
 
     fn leave(&mut self, time: Time) {
@@ -547,6 +564,7 @@ impl KvApp {
 
     pub(super) fn begin_turn(&mut self, node: &mut Node, time: Time) {
         self.poll_seed_names(node, time);
+        self.poll_roster(node, time.now);
         self.settle_joins(node, time);
         self.check_name_conflicts(node, time);
         self.resume_writes(node, time);

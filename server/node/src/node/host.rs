@@ -42,6 +42,7 @@ pub(super) trait StoreDisk: Debug {
     fn write(&mut self, changes: Changes) -> u64;
     fn write_ballot(&mut self, ballot: Bytes) -> u64;
     fn save_members(&self, members: Vec<SocketAddr>);
+    fn save_roster(&self, roster: Bytes);
     fn request_snapshot(&self, reply: SnapshotReply);
 }
 
@@ -60,6 +61,10 @@ impl StoreDisk for Disk {
 
     fn save_members(&self, members: Vec<SocketAddr>) {
         self.save_members(members);
+    }
+
+    fn save_roster(&self, roster: Bytes) {
+        self.save_roster(roster);
     }
 
     fn request_snapshot(&self, reply: SnapshotReply) {

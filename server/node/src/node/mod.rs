@@ -19,6 +19,7 @@ mod name_conflicts;
 mod named_cell;
 mod persistence;
 mod restore;
+mod roster;
 mod route_log;
 mod seeds;
 mod setup;
@@ -264,6 +265,7 @@ fn open_store(
         storage.data_dir.as_ref().map(|folder| Disk::open(folder, storage.fsync, on_synced));
     let opened = opened.transpose()?.map(|(disk, saved)| OpenedDisk {
         may_vote_be_outdated: disk.may_vote_be_outdated(),
+        roster: disk.roster.clone(),
         disk: Box::new(disk),
         saved,
     });

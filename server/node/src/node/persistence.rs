@@ -143,6 +143,10 @@ impl Persistence {
         self.unsaved_len -= self.unsaved.drain(..ready).map(|change| change.len).sum::<usize>();
     }
 
+    pub(super) fn save_roster(&self, roster: Bytes) {
+        self.disk.save_roster(roster);
+    }
+
     pub(super) fn save_members(&self, members: &[SocketAddr]) {
         self.disk.save_members(members.iter().copied().take(MEMBERS_MAX).collect());
     }

@@ -2,12 +2,14 @@
 
 use std::net::SocketAddr;
 
+use bytes::Bytes;
 use rumormill::{Instant, Node};
 use rumormill_group::votes::Ballot;
 
 use super::election::{Candidacy, Elector};
 use super::host::{StoreDisk, Time};
 use super::persistence::Persistence;
+use super::roster::Roster;
 use super::setup::{ExtraSettings, Storage};
 use super::store_service::StoreService;
 use crate::disk::{DiskError, Saved};
@@ -16,6 +18,7 @@ use crate::disk::{DiskError, Saved};
 pub(super) struct OpenedDisk {
     pub(super) disk: Box<dyn StoreDisk>,
     pub(super) saved: Saved,
+    pub(super) roster: Bytes,
     pub(super) may_vote_be_outdated: bool,
 }
 
@@ -32,6 +35,7 @@ pub(super) struct RestoredNode {
     pub(super) store_service: StoreService,
     /// Addresses of the nodes that were live at the end of the last run.
     pub(super) members: Vec<SocketAddr>,
+    pub(super) roster: Option<Roster>,
     pub(super) elector: Option<Elector>,
 }
 
@@ -48,6 +52,7 @@ pub(super) fn restore(
     let foreign =
         |reason| DiskError::Foreign { path: storage.data_dir.clone().unwrap_or_default(), reason };
     let members = opened.as_ref().map(|it| it.saved.members.clone()).unwrap_or_default();
+    let roster = opened.as_ref().map(|it| Roster::restore(time.now, it.roster.clone()));
     let vote = opened.as_ref().map(|it| it.saved.ballot.clone()).unwrap_or_default();
     let may_be_outdated = opened.as_ref().is_some_and(|it| it.may_vote_be_outdated);
     let disk = opened.map(|it| (Persistence::new(it.disk, storage.fsync), it.saved));
@@ -63,5 +68,5 @@ pub(super) fn restore(
         elector =
             Some(Elector::new(node, time.now, candidacy, ballot, may_be_outdated, seeds.election));
     }
-    Ok(RestoredNode { started_at: time.now, store_service, members, elector })
+    Ok(RestoredNode { started_at: time.now, store_service, members, roster, elector })
 }

@@ -405,6 +405,13 @@ impl StoreService {
         has_bulk_progress
     }
 
+    /// Persists the members for which the node searches after a restart.
+    pub(super) fn save_roster(&self, roster: Bytes) {
+        if let Some(disk) = &self.disk {
+            disk.save_roster(roster);
+        }
+    }
+
     /// Persists the node's vote. Returns the number of the change that must be durable before the vote is sent, or
     /// `None` without a disk.
     pub(super) fn save_ballot(&mut self, ballot: Bytes) -> Option<u64> {

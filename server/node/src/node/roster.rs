@@ -1,0 +1,195 @@
+//! The members that a node saves by name, so that it finds them again after a restart.
+//!
+//! Suppose that A, B and C lose their power, and boot a minute before their switch. Their first attempts to join fail, and
+//! the gossip layer heals only the partitions that it has seen begin. So A keeps looking for B and C until it has met them
+//! once. From then on the gossip layer is responsible for them.
+//!
+//! A member's address may have gone to another cluster, so the node merges only with a process that has the member's name.
+//! Names can be reused too. The roster therefore drops the members that have left or were forgotten, and those that have been
+//! absent for a day of running time.
+//!
+//! ```text
+//! roster:  version | (name | address as text | seconds until the entry expires)...
+//! ```
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kv_config::member_role::{CELL, is_node};
+use kv_config::names;
+use rumormill::codec::{Malformed, Reader, Write as _};
+use rumormill::{Instant, MemberState, Node, NodeName};
+
+const VERSION: u8 = 1;
+/// Running time after which an absent member is dropped. The gossip layer gives up on a dead member after the same time.
+const KEPT_FOR: Duration = Duration::from_secs(24 * 3_600);
+/// Maximum number of members. Beyond it, those that have been absent for longest are dropped.
+const MEMBERS_MAX: usize = 64;
+/// Interval between the searches of a small cluster. The first search waits too, because the plain joins usually succeed.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(3);
+/// Number of members that each search contacts, and size of the cluster above which the interval grows.
+const SEARCH_WIDTH: usize = 3;
+/// Interval at which the remaining times of absent members are saved.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
+
+#[derive(Debug, Default)]
+pub(super) struct Roster {
+    entries: BTreeMap<NodeName, RosterEntry>,
+    /// The encoding that the disk has.
+    saved: Bytes,
+    /// Version of the member list at the last update. `None` forces an update.
+    members_version: Option<u64>,
+    refresh_at: Instant,
+    searched_at: Instant,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct RosterEntry {
+    addr: SocketAddr,
+    /// The end of the entry, or `None` while the member is live.
+    expires_at: Option<Instant>,
+    /// Time of the last search for the member, or `None` once the member has been live in this run.
+    sought_at: Option<Instant>,
+}
+
+impl Roster {
+    /// Reads the roster of the last run. `saved` is empty if there is none.
+    pub(super) fn restore(now: Instant, saved: Bytes) -> Self {
+        let entries = decode(now, &saved).unwrap_or_else(|error| {
+            // The keys matter more than the roster, and the seeds or the other members may still lead to the cluster.
+            tracing::warn!(%error, "the saved members cannot be read: run `kv-demo join` if the node stays alone");
+            BTreeMap::new()
+        });
+        Self { entries, saved, searched_at: now, ..Self::default() }
+    }
+
+    /// Drops an absent member. Returns whether the roster had such a member.
+    pub(super) fn forget(&mut self, name: &str) -> bool {
+        let before = self.entries.len();
+        self.entries
+            .retain(|known, entry| entry.expires_at.is_none() || !names::is_called(known, name));
+        self.members_version = None;
+        self.entries.len() < before
+    }
+
+    /// Reads the member list. Returns the encoded roster if the caller must save it.
+    pub(super) fn update(&mut self, node: &Node, now: Instant) -> Option<Bytes> {
+        let version = node.members_version();
+        if self.members_version.replace(version) == Some(version) && now < self.refresh_at {
+            return None;
+        }
+        self.refresh_at = now + REFRESH_INTERVAL;
+        // Live members are dropped here, and are added again below with their present addresses.
+        self.entries.retain(|name, entry| {
+            let is_absent =
+                node.member(name.as_bytes()).is_none_or(|it| it.state == MemberState::Dead);
+            let is_replaced = node.members_at(entry.addr).live().next().is_some();
+            is_absent && !is_replaced && now < *entry.expires_at.get_or_insert(now + KEPT_FOR)
+        });
+        let others = node.members().live().filter(|member| member.name != node.local().name);
+        for member in
+            others.filter(|it| is_node(it) || it.tag(CELL).is_some()).take(MEMBERS_MAX / 2)
+        {
+            let entry = RosterEntry { addr: member.addr, expires_at: None, sought_at: None };
+            self.entries.insert(member.name.clone(), entry);
+        }
+        while self.entries.len() > MEMBERS_MAX {
+            let absent = self.entries.iter().filter_map(|(name, it)| Some((it.expires_at?, name)));
+            let oldest = absent.min().expect("at most half of the members are live").1.clone();
+            self.entries.remove(&oldest);
+        }
+        let encoded = self.encode(now);
+        (core::mem::replace(&mut self.saved, encoded.clone()) != encoded).then_some(encoded)
+    }
+
+    /// Contacts some members of the last run that the node has not met yet, if a search is due.
+    pub(super) fn search(&mut self, node: &mut Node, now: Instant) {
+        // All nodes of a restarted cluster miss the same members, so each node of a large cluster searches more rarely.
+        let factor = u32::try_from(node.live_members().div_ceil(SEARCH_WIDTH)).unwrap_or(u32::MAX);
+        if now < self.searched_at + SEARCH_INTERVAL * factor {
+            return;
+        }
+        self.searched_at = now;
+        let mut unmet: Vec<_> =
+            self.entries.iter_mut().filter(|(_, it)| it.sought_at.is_some()).collect();
+        unmet.sort_by_key(|(_, entry)| (entry.sought_at, Reverse(entry.expires_at)));
+        for (name, entry) in unmet.into_iter().take(SEARCH_WIDTH) {
+            entry.sought_at = Some(now);
+            node.seek_member(now, name, entry.addr);
+        }
+    }
+
+    fn encode(&self, now: Instant) -> Bytes {
+        let mut out = vec![VERSION];
+        for (name, entry) in &self.entries {
+            out.put_bytes(name.as_bytes());
+            out.put_bytes(entry.addr.to_string().as_bytes());
+            out.put_u64(entry.expires_at.map_or(KEPT_FOR, |at| at.saturating_since(now)).as_secs());
+        }
+        out.into()
+    }
+}
+
+fn decode(now: Instant, saved: &[u8]) -> Result<BTreeMap<NodeName, RosterEntry>, Malformed> {
+    let mut reader = Reader::new(saved);
+    if !saved.is_empty() && reader.u8("version")? != VERSION {
+        return Err(Malformed("version"));
+    }
+    let mut entries = BTreeMap::new();
+    while !reader.is_empty() {
+        let name =
+            NodeName::new(reader.bytes(usize::MAX, "name")?).map_err(|_| Malformed("name"))?;
+        let addr = reader.text(usize::MAX, "address")?.parse().map_err(|_| Malformed("address"))?;
+        let remaining = Duration::from_secs(reader.u64("expiry")?).min(KEPT_FOR);
+        entries.insert(
+            name,
+            RosterEntry { addr, expires_at: Some(now + remaining), sought_at: Some(now) },
+        );
+    }
+    Ok(entries)
+}
+
+#[cfg(test)]
+mod tests {
+    use rumormill::{BootEpoch, Config, Identity, Incarnation, Params};
+
+    use super::*;
+
+    /// A roster with the member `b`, which expires after 1 000 s.
+    const FORMAT_1: &[u8] = b"\x01\x01b\x0d10.0.0.2:7946\xe8\x07";
+
+    /// Runs a lone node for some seconds, and returns the roster that it has saved.
+    fn run_alone(mut roster: Roster, seconds: u64) -> Bytes {
+        let identity = Identity {
+            name: NodeName::new("a").unwrap(),
+            addr: "10.0.0.1:7946".parse().unwrap(),
+            incarnation: Incarnation(1),
+            boot_epoch: BootEpoch(1),
+        };
+        let node =
+            Node::new(Instant::ZERO, identity, Params::try_from(Config::lan()).unwrap(), [7; 32]);
+        for second in 0..=seconds {
+            roster.update(&node, Instant::ZERO + Duration::from_secs(second));
+        }
+        roster.saved
+    }
+
+    #[test]
+    fn an_absent_member_expires_by_the_running_time_of_several_starts() {
+        let restart = |saved, seconds| run_alone(Roster::restore(Instant::ZERO, saved), seconds);
+        assert_eq!(restart(FORMAT_1.into(), 0), FORMAT_1);
+        let saved = restart(FORMAT_1.into(), 600);
+        assert_eq!(saved.len(), FORMAT_1.len());
+        assert_eq!(restart(saved, 600), [VERSION][..]);
+    }
+
+    #[test]
+    fn a_member_that_only_the_roster_has_can_be_forgotten() {
+        let mut roster = Roster::restore(Instant::ZERO, FORMAT_1.into());
+        assert!(!roster.forget("c") && roster.forget("b"));
+        assert_eq!(run_alone(roster, 0), [VERSION][..]);
+    }
+}
