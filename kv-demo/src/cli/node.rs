@@ -96,6 +96,10 @@ pub(crate) struct NodeArgs {
     /// With votes and zookeeper, this prevents a split brain during a network partition
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     expect: Option<u16>,
+    /// Declare that a voter's --data-dir was moved, and that no node has run on the original since. The node then votes
+    /// without waiting for all other voters. `kv-demo doctor` shows the ID, which is valid for that one copy
+    #[arg(long, value_name = "ID")]
+    moved_store: Option<String>,
     #[command(flatten)]
     redis: RedisArgs,
     /// With --resp: use the store as a cache. The node then accepts SET NX, WATCH, FLUSHDB and scripts, and decides
@@ -333,6 +337,7 @@ impl NodeArgs {
         extra.dns_sorts_by_distance = self.dns.dns_near;
         extra.lists_excluded = self.offer.list_excluded;
         extra.leave_timeout = self.leave_timeout.map(|ms| Duration::from_millis(ms.into()));
+        extra.moved_store.clone_from(&self.moved_store);
         extra.tombstone_time = self.tombstone_time;
         extra.tombstone_memory = self.tombstone_memory;
         extra.cell_requires_tls = self.offer.is_cell_https();

@@ -507,7 +507,12 @@ impl Replica {
     /// Number of members that have not reported a status yet.
     #[must_use]
     pub fn silent_members(&self) -> usize {
-        self.peers.values().filter(|peer| !peer.has_clock).count()
+        self.silent_names().count()
+    }
+
+    /// Returns the names of the members that have not reported a status yet.
+    pub fn silent_names(&self) -> impl Iterator<Item = &[u8]> {
+        self.peers.iter().filter(|(_, peer)| !peer.has_clock).map(|(name, _)| &**name)
     }
 
     /// Returns the milliseconds by which this node's wall clock is behind the median of all clocks.

@@ -29,11 +29,13 @@ pub const HEALTH: &str = "coord-health";
 pub const HTTP: &str = "coord-http";
 /// Tag of a node that takes part in an election.
 pub const ELECTION: &str = "election";
+/// Tag of a voter that waits for the other voters, because its stored vote may be outdated.
+pub const RECOVERING: &str = "election-recovering";
 /// Tag with the address of a server's Redis port.
 const REDIS: &str = "coord-redis";
 
 /// The tags by which Rumormill's own parts find each other. The status page has the same list, in `cards.js`.
-const INTERNAL_TAGS: [&str; 17] = [
+const INTERNAL_TAGS: [&str; 18] = [
     CHAT,
     "chat-end",
     "chat-order",
@@ -48,6 +50,7 @@ const INTERNAL_TAGS: [&str; 17] = [
     "coord-silent",
     ELECTION,
     LOST_CELL,
+    RECOVERING,
     REDIS,
     ROTATES_KEYS,
     SERVED_CELL,

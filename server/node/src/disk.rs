@@ -178,7 +178,9 @@ pub struct Disk {
     free_space: FreeSpace,
     /// The roster at the start. It is empty in a copy, which may be meant for a trial outside the cluster.
     pub(crate) roster: Bytes,
-    may_vote_be_outdated: bool,
+    /// Identifies this copy of the store, if the node may have voted after [`Saved::ballot`] because the store was moved,
+    /// restored or damaged. Any further copy or loss changes the id.
+    pub(crate) copy_id: Option<String>,
 }
 
 impl Disk {
@@ -259,17 +261,13 @@ impl Disk {
         write_metadata(&database, CLOSED_KEY, b"").map_err(open_error)?;
         let database = shrink(database, &path, data_len).map_err(open_error)?;
         let free_space = FreeSpace::of(&path);
+        let copy_id = may_vote_be_outdated.then(|| copy_id(&creation_time, position.database));
         let files = Files { database, path, creation_time, watermark, position };
         let writer =
             Writer::new(files, fsync, free_space.clone(), on_synced).map_err(folder_error)?;
         let writer =
             storage::WorkerThread::start(move |work: &_| writer.run(work)).map_err(folder_error)?;
-        Ok((Self { writer, written: 0, free_space, roster, may_vote_be_outdated }, content))
-    }
-
-    /// Returns whether the node may have voted after [`Saved::ballot`], because the store was restored or damaged.
-    pub(crate) const fn may_vote_be_outdated(&self) -> bool {
-        self.may_vote_be_outdated
+        Ok((Self { writer, written: 0, free_space, roster, copy_id }, content))
     }
 
     /// Returns how many bytes of changes may be pending before clients must wait, so that the disk has space for every
@@ -364,6 +362,14 @@ fn creation_time(path: &Path) -> String {
     let created = fs::metadata(path).and_then(|about| about.created()).ok();
     let created = created.and_then(|created| created.duration_since(std::time::UNIX_EPOCH).ok());
     created.map(|created| created.as_nanos().to_string()).unwrap_or_default()
+}
+
+/// Names a copy of a store. A new file has a new creation time, and a file that was overwritten gets a new database id.
+fn copy_id(creation_time: &str, database: u64) -> String {
+    let mut hash = kv_config::fnv::Fnv1a::new();
+    hash.write(creation_time.as_bytes());
+    hash.write(&database.to_be_bytes());
+    format!("copy-{:08x}", hash.finish() >> 32)
 }
 
 /// Content of a database.
@@ -585,7 +591,7 @@ mod tests {
     /// Returns the stored ballot, and whether that ballot may be outdated.
     fn open_vote(folder: &Folder) -> (Bytes, bool) {
         let (disk, saved) = open(folder, Fsync::No).unwrap();
-        (saved.ballot, disk.may_vote_be_outdated())
+        (saved.ballot, disk.copy_id.is_some())
     }
 
     #[test]

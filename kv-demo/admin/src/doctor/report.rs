@@ -42,6 +42,8 @@ impl Report {
         evidence.add_metrics(&client.text("metrics")?);
         let (status, text) = client.status_and_text("readyz")?;
         evidence.unready = (status == 503).then(|| text.trim_end().to_owned());
+        evidence.warnings =
+            text.lines().filter_map(|line| line.strip_prefix("but ")).map(str::to_owned).collect();
         // A node that is still starting would only let the following requests wait.
         let is_ready = evidence.unready.is_none();
         if !is_server && is_ready {

@@ -60,6 +60,12 @@ pub(super) trait ElectionProtocol: fmt::Debug + Send {
         let _ = now;
     }
 
+    /// Returns whether a recovery is under way, and lacks the answer of this voter.
+    fn lacks_answer(&self, voter: &NodeName) -> bool {
+        let _ = voter;
+        false
+    }
+
     /// Handles a change of the view. `joined` lists the new members. Other members may have left.
     fn on_view(&mut self, now: Instant, view: &GroupView, joined: &[Peer]) {
         let _ = (now, view, joined);

@@ -37,6 +37,10 @@ impl ElectionProtocol for Majority {
         (self.saved, self.recovery) = (None, Some(Recovery::new(now)));
     }
 
+    fn lacks_answer(&self, voter: &NodeName) -> bool {
+        self.recovery.as_ref().is_some_and(|recovery| !recovery.has_answered(voter))
+    }
+
     fn on_view(&mut self, _: Instant, view: &GroupView, _: &[Peer]) {
         let voters = view.live.iter().map(|peer| peer.name.clone()).collect();
         self.votes.set_voters(voters, view.quorum());

@@ -227,6 +227,13 @@ impl Election {
         election
     }
 
+    /// Returns whether this member still distrusts its [outdated ballot](Self::with_outdated_ballot), and has no answer from
+    /// the given other member.
+    #[must_use]
+    pub fn lacks_answer(&self, voter: &NodeName) -> bool {
+        self.contest.lacks_answer(voter)
+    }
+
     /// Algorithm of the election.
     #[must_use]
     pub const fn algorithm(&self) -> &Algorithm {

@@ -39,6 +39,10 @@ impl Recovery {
         self.answered.insert(from.clone());
     }
 
+    pub(super) fn has_answered(&self, voter: &NodeName) -> bool {
+        self.answered.contains(voter)
+    }
+
     pub(super) fn on_tick(&mut self, now: Instant, view: &GroupView) {
         if now >= self.ask_at {
             self.ask_at = now + ASK_INTERVAL;

@@ -134,6 +134,10 @@ impl ElectionProtocol for ZooKeeper {
         self.majority.begin_recovery(now);
     }
 
+    fn lacks_answer(&self, voter: &NodeName) -> bool {
+        self.majority.lacks_answer(voter)
+    }
+
     fn on_view(&mut self, now: Instant, view: &GroupView, joined: &[Peer]) {
         self.majority.on_view(now, view, joined);
     }

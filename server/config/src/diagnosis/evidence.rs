@@ -31,6 +31,8 @@ pub struct Evidence {
     pub changes: Vec<Change>,
     /// Reason why the node or server is not ready.
     pub unready: Option<String>,
+    /// The warnings that accompany the readiness of a node.
+    pub warnings: Vec<String>,
     /// The checks in the node's datacentre that do not pass.
     pub checks: Vec<FailingCheck>,
     /// Whether the host of the seed that failed last answers that nothing listens at the port.
@@ -100,6 +102,7 @@ impl Evidence {
             excluded: Exclusions::new(),
             changes: Vec::new(),
             unready: None,
+            warnings: Vec::new(),
             checks: Vec::new(),
             is_seed_port_closed: false,
             cell: None,

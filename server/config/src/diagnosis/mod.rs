@@ -34,6 +34,9 @@ pub use services::FailingCheck;
 
 use crate::membership::problems::{Problem, Problems};
 
+/// The start of a line in which a node names the members that it awaits. The fix follows after the last colon.
+pub const WAITS_FOR: &str = "the node waits for ";
+
 /// Maximum number of members named in a finding.
 const NAMED_MAX: usize = 5;
 /// Percentage of a memory limit above which a note warns. The alerts in `deploy/` use the same value.
@@ -43,6 +46,12 @@ const NEARLY_FULL_PERCENT: u64 = 90;
 #[must_use]
 pub fn diagnose(evidence: &Evidence) -> Vec<Problem> {
     let mut found = host::findings(evidence);
+    // Only the node knows whom it awaits, so no other finding can stand in for this one.
+    let wait =
+        evidence.unready.iter().chain(&evidence.warnings).find(|line| line.starts_with(WAITS_FOR));
+    found.extend(
+        wait.and_then(|line| line.rsplit_once(": ")).map(|(what, fix)| Problem::new(what, fix)),
+    );
     let Problems { cell, election } = Problems::of(&evidence.view);
     found.extend(election);
     // Gossip and Raft both know of a sick disk.
@@ -73,7 +82,8 @@ const fn is_nearly_full(bytes: u64, bytes_max: u64) -> bool {
 }
 
 /// Joins names into a list for a sentence, and shortens a long list.
-fn enumerate(names: &[&str]) -> String {
+#[must_use]
+pub fn enumerate(names: &[&str]) -> String {
     let mut shown: Vec<String> = names.iter().take(NAMED_MAX).map(ToString::to_string).collect();
     if names.len() > NAMED_MAX {
         shown.push(format!("{} more", names.len() - NAMED_MAX));

@@ -32,6 +32,7 @@ use super::seeds;
 use super::snapshot::NodeSnapshot;
 use super::startup::{Resolution, Startup};
 use super::store_service::StoreService;
+use super::unready::ReadinessLog;
 use super::watchers::{Watchers, version_text};
 use super::write::{PendingWrites, ThrottledWrites, WriteRejection, WriteRequest};
 use crate::channels::NAMES;
@@ -74,6 +75,7 @@ pub(crate) struct KvApp {
     has_resumable_writes: bool,
     loss_warnings: Throttle,
     route_log: RouteLog,
+    readiness_log: ReadinessLog,
     watchers: Watchers,
     changes: ChangeLog,
     seed_names: SeedNames,
@@ -123,6 +125,7 @@ impl KvApp {
             has_resumable_writes: false,
             loss_warnings: Throttle::default(),
             route_log: RouteLog::default(),
+            readiness_log: ReadinessLog::default(),
             watchers: Watchers::default(),
             changes: ChangeLog::default(),
             seed_names,
@@ -354,9 +357,10 @@ impl KvApp {
         node.forget_seeds(&given_up);
     }
 
-    /// Checks whether nodes with a duplicate name are still running, by joining them.
-    fn check_name_conflicts(&mut self, node: &mut Node, time: Time) {
-        let due = self.name_conflicts.take_due(time.now);
+    /// Checks whether nodes with a duplicate name are still running, and whether this node is cut off, by joining once.
+    fn check_by_joining(&mut self, node: &mut Node, time: Time) {
+        let mut due = self.name_conflicts.take_due(time.now);
+        due.extend(self.startup.take_due_witness(time.now, node, self.store_service.replica()));
         if due.is_empty() || self.leave.has_begun() {
             return;
         }
@@ -389,7 +393,8 @@ impl KvApp {
         let named = |member: &Member<'_>| names::is_called(member.name, name);
         let found = node.members().find(named).map(|member| member.name.clone());
         let was_saved = self.roster.as_mut().is_some_and(|roster| roster.forget(name));
-        found.is_some_and(|name| node.forget(time.now, &name)) || was_saved
+        let was_awaited = self.startup.on_forgotten(name);
+        found.is_some_and(|name| node.forget(time.now, &name)) || was_saved || was_awaited
     }
 
     fn leave(&mut self, time: Time) {
@@ -422,6 +427,7 @@ impl KvApp {
     fn on_seed_reached(&mut self, node: &mut Node, time: Time, seed: SocketAddr) {
         self.joins.record(seed, &JoinOutcome::Joined);
         self.on_attempt_finished(node, seed);
+        self.startup.on_answer(self.store_service.replica());
         // Through a server, this node also learns of the other nodes that the server knows.
         if is_cell_at(node, seed) && node.members().live().filter(is_node).count() <= 1 {
             tracing::warn!(%seed, "{CELL_JOINED}");
@@ -566,7 +572,7 @@ impl KvApp {
         self.poll_seed_names(node, time);
         self.poll_roster(node, time.now);
         self.settle_joins(node, time);
-        self.check_name_conflicts(node, time);
+        self.check_by_joining(node, time);
         self.resume_writes(node, time);
         self.pending_writes.release(self.store_service.acknowledgeable());
     }
@@ -578,6 +584,10 @@ impl KvApp {
         self.warn_of_silent_seeds(time.now, node);
         self.route_log.on_turn(time.now, node);
         self.drive_election(node, time);
+        if self.readiness_log.is_due(time.now) {
+            let reason = self.snapshot(node, time).unready();
+            self.readiness_log.record(time.now, reason);
+        }
         // This follows all parts that broadcast, because the gossip layer refuses broadcasts once it leaves.
         let Self { leave, store_service, clients, name_conflicts, .. } = self;
         leave.continue_drain(node, time.now, store_service, clients.as_mut(), name_conflicts);

@@ -1,13 +1,15 @@
 //! The node's participation in a leader election.
 
+use kv_config::member_role::RECOVERING;
 use kv_config::names;
 use kv_config::tag::Tag;
-use rumormill::{Event as NodeEvent, Instant, Member, Node};
+use rumormill::{Event as NodeEvent, Instant, Member, MemberState, Node};
 use rumormill_group::MachineDriver;
 use rumormill_group::election::{Algorithm, Election, Event, Leadership, Terms};
 use rumormill_group::votes::Ballot;
 
 use super::store_service::StoreService;
+use super::unready::VoteDoubt;
 use crate::channels::ELECTION;
 
 /// Tag by which participants recognize each other; its value is the name of the algorithm.
@@ -35,26 +37,28 @@ pub(crate) struct Elector {
     seat: MachineDriver<Election>,
     /// Number of the change that holds the vote. The election is paused until that change is durable.
     awaited_change: Option<u64>,
-    /// Whether the node waits for the other voters' epochs, because its stored vote may be outdated.
-    is_recovering: bool,
+    /// The id of the store's copy, while the node waits for the other voters' epochs because its vote may be outdated.
+    copy_id: Option<String>,
+    expected: usize,
     /// Number of leader changes.
     pub(super) changes: u64,
 }
 
 impl Elector {
     pub(crate) fn new(
-        node: &Node,
+        node: &mut Node,
         now: Instant,
         candidacy: Candidacy,
         ballot: Ballot<rumormill::NodeName>,
-        may_be_outdated: bool,
+        copy_id: Option<String>,
         seed: [u8; 32],
     ) -> Self {
         let Candidacy { algorithm, expected } = candidacy;
         let name = algorithm.name();
         let takes_part = move |member: &Member<'_>| member.tag(TAG) == Some(name);
-        let is_recovering = may_be_outdated && algorithm.is_agreed();
+        let is_recovering = copy_id.is_some() && algorithm.is_agreed();
         if is_recovering {
+            announce_recovery(node, now, true);
             tracing::warn!(
                 "the store is a copy or has lost data, so its vote may be outdated: the node takes no part in \
                  elections until all other voters of --expect {expected} have answered, so start any that are down"
@@ -68,7 +72,8 @@ impl Elector {
                 Election::new(now, own, terms)
             }
         });
-        Self { seat, awaited_change: None, is_recovering, changes: 0 }
+        let copy_id = if is_recovering { copy_id } else { None };
+        Self { seat, awaited_change: None, copy_id, expected, changes: 0 }
     }
 
     /// Handles an event of the node. Returns `true` if the event concerns only the election.
@@ -86,7 +91,8 @@ impl Elector {
         while self.awaited_change.is_none() {
             match self.seat.poll(node, now) {
                 Some(Event::Save(ballot)) => {
-                    if core::mem::take(&mut self.is_recovering) {
+                    if self.copy_id.take().is_some() {
+                        announce_recovery(node, now, false);
                         tracing::info!("all other voters have answered: the node votes again");
                     }
                     self.awaited_change = store_service.save_ballot(ballot);
@@ -109,6 +115,30 @@ impl Elector {
         self.awaited_change = self.awaited_change.filter(|&awaited_change| awaited_change > number);
     }
 
+    /// Returns the other participants that the node knows, in any state.
+    fn others<'a>(&self, node: &'a Node) -> impl Iterator<Item = Member<'a>> {
+        let algorithm = self.algorithm().name();
+        node.members()
+            .filter(move |it| it.tag(TAG) == Some(algorithm) && it.name != node.local().name)
+    }
+
+    /// Returns for whom the node waits, while it distrusts its stored vote.
+    pub(super) fn doubt(&self, node: &Node) -> Option<VoteDoubt> {
+        let copy_id = self.copy_id.clone()?;
+        let has_left = |voter: &Member<'_>| voter.state == MemberState::Left;
+        // A voter that has left is awaited only if nobody has taken its place.
+        let is_short = self.others(node).filter(|it| !has_left(it)).count() + 1 < self.expected;
+        let awaited = self.others(node).filter(|it| is_short || !has_left(it));
+        let silent = awaited.filter(|it| self.seat.machine.lacks_answer(it.name));
+        let unknown = self.expected.saturating_sub(self.others(node).count() + 1);
+        Some(VoteDoubt { silent: silent.map(|it| it.name.clone()).collect(), unknown, copy_id })
+    }
+
+    /// Returns whether another live voter trusts its vote.
+    pub(super) fn sees_active_voter(&self, node: &Node) -> bool {
+        self.others(node).any(|voter| voter.state.is_live() && voter.tag(RECOVERING).is_none())
+    }
+
     pub(super) fn wake_at(&self) -> Option<Instant> {
         self.seat.wake_at().filter(|_| self.awaited_change.is_none())
     }
@@ -119,5 +149,15 @@ impl Elector {
 
     pub(super) fn leadership(&self, now: Instant) -> Option<&Leadership> {
         self.seat.machine.leadership(now)
+    }
+}
+
+/// Adds or removes the tag by which the other voters know that this node distrusts its vote.
+fn announce_recovery(node: &mut Node, now: Instant, is_recovering: bool) {
+    let kept = node.local().tags().filter(|&(key, _)| key != RECOVERING);
+    let tags = kept.chain(is_recovering.then_some((RECOVERING, "1")));
+    let tags: Vec<_> = tags.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+    if let Err(error) = node.set_tags(now, tags) {
+        tracing::debug!(%error, "the other voters are not told whether this node trusts its vote");
     }
 }

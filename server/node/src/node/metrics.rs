@@ -1,30 +1,11 @@
-//! Readiness of a node, and its metrics in Prometheus' text format.
+//! A node's metrics in Prometheus' text format.
 
 use kv_catalog::{Catalog, Health, Instance};
 use rumormill::Node;
 use rumormill_host::metrics::Metrics;
 
-use super::host::Host;
 use super::store_service::StoreService;
 use crate::resp::Clients;
-
-/// Returns the reason why the node is not ready, if any.
-pub(super) fn unready(
-    node: &Node,
-    host: &dyn Host,
-    store_service: &StoreService,
-) -> Option<&'static str> {
-    if let Some(fault) = store_service.disk_fault().or_else(|| host.file_fault()) {
-        return Some(fault.words());
-    }
-    if node.live_members() == 1 && node.seeds_waiting() > 0 {
-        return Some("the node has not reached anybody yet: see --join");
-    }
-    if store_service.store().has_too_many_writers() {
-        return Some("the store has too many writers to accept this one: upgrade all nodes");
-    }
-    store_service.is_behind().then_some("the node is still fetching what others have written")
-}
 
 /// Returns the metrics of gossip, of the store, and of the Redis port if there is one.
 pub(super) fn collect(node: &Node, store: &StoreService, clients: Option<&Clients>) -> Metrics {

@@ -28,6 +28,7 @@ mod startup;
 mod status;
 mod store_service;
 mod thesis_sync;
+mod unready;
 mod watchers;
 mod write;
 mod write_latency;
@@ -264,7 +265,7 @@ fn open_store(
     let opened =
         storage.data_dir.as_ref().map(|folder| Disk::open(folder, storage.fsync, on_synced));
     let opened = opened.transpose()?.map(|(disk, saved)| OpenedDisk {
-        may_vote_be_outdated: disk.may_vote_be_outdated(),
+        copy_id: disk.copy_id.clone(),
         roster: disk.roster.clone(),
         disk: Box::new(disk),
         saved,

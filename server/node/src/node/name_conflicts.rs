@@ -128,12 +128,6 @@ impl NameConflicts {
     pub(super) const fn is_name_taken(&self) -> bool {
         self.own.is_some()
     }
-
-    /// Returns the reason why the node is not ready, if its name is taken.
-    pub(super) fn unready(&self) -> Option<&'static str> {
-        let why = "another node has this node's name, and others know only that one: give this one another --name";
-        self.is_name_taken().then_some(why)
-    }
 }
 
 /// Encodes a report: the duplicate's address, a space, and the name.
@@ -205,10 +199,13 @@ mod tests {
         let mut name_conflicts = NameConflicts::default();
         for round in 0..10 {
             name_conflicts.on_taken(at(20 * round), by);
-            assert!(name_conflicts.unready().is_some());
+            assert!(name_conflicts.is_name_taken());
             assert_eq!(name_conflicts.take_due(at(20 * round + 20)), [by]);
         }
-        assert_eq!((name_conflicts.take_due(at(205)), name_conflicts.unready()), (vec![], None));
+        assert_eq!(
+            (name_conflicts.take_due(at(205)), name_conflicts.is_name_taken()),
+            (vec![], false)
+        );
     }
 
     #[test]

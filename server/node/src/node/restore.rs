@@ -19,7 +19,8 @@ pub(super) struct OpenedDisk {
     pub(super) disk: Box<dyn StoreDisk>,
     pub(super) saved: Saved,
     pub(super) roster: Bytes,
-    pub(super) may_vote_be_outdated: bool,
+    /// Identifies the store if it is a copy or has lost data, so that its vote may be outdated.
+    pub(super) copy_id: Option<String>,
 }
 
 /// Secret random numbers for the parts of a node.
@@ -54,19 +55,25 @@ pub(super) fn restore(
     let members = opened.as_ref().map(|it| it.saved.members.clone()).unwrap_or_default();
     let roster = opened.as_ref().map(|it| Roster::restore(time.now, it.roster.clone()));
     let vote = opened.as_ref().map(|it| it.saved.ballot.clone()).unwrap_or_default();
-    let may_be_outdated = opened.as_ref().is_some_and(|it| it.may_vote_be_outdated);
+    let mut copy_id = opened.as_ref().and_then(|it| it.copy_id.clone());
     let disk = opened.map(|it| (Persistence::new(it.disk, storage.fsync), it.saved));
     let mut store_service = StoreService::new(node, time, seeds.store, storage.limits(), disk)
         .map_err(|error| foreign(error.to_string()))?;
     store_service.start(time, extra.tombstone_time, extra.tombstone_memory);
+    if copy_id.take_if(|id| extra.moved_store.as_ref() == Some(id)).is_some() {
+        tracing::info!(
+            "the store was declared moved, so the node trusts its vote; --moved-store is no longer needed"
+        );
+        // Writing the vote again ties it to the new file.
+        store_service.save_ballot(vote.clone());
+    }
     let mut elector = None;
     if let Some(candidacy) = candidacy {
         let ballot =
             if vote.is_empty() { Ok(Ballot::default()) } else { Ballot::from_bytes(&vote) };
         let ballot =
             ballot.map_err(|error| foreign(format!("its last vote cannot be read: {error}")))?;
-        elector =
-            Some(Elector::new(node, time.now, candidacy, ballot, may_be_outdated, seeds.election));
+        elector = Some(Elector::new(node, time.now, candidacy, ballot, copy_id, seeds.election));
     }
     Ok(RestoredNode { started_at: time.now, store_service, members, roster, elector })
 }

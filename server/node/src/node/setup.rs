@@ -159,6 +159,8 @@ pub struct ExtraSettings {
     pub lists_excluded: bool,
     /// Time limit of the whole graceful leave. `None` stands for [`rumormill::LEAVE_LIMIT`].
     pub leave_timeout: Option<Duration>,
+    /// The id of a copy of the store that the operator has declared moved, so that the node trusts the vote in that copy.
+    pub moved_store: Option<String>,
     /// Length of the longest partition after which a delete still wins over an older write. `None` stands for a day.
     pub tombstone_time: Option<Duration>,
     /// Maximum memory of tombstones in bytes. `None` stands for an eighth of the store's limit.

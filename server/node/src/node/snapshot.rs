@@ -16,9 +16,10 @@ use super::host::Host;
 use super::leader::{self, LeaderError};
 use super::metrics;
 use super::name_conflicts::NameConflicts;
-use super::startup::Startup;
+use super::startup::{Startup, silent_nodes};
 use super::status::status_view;
 use super::store_service::StoreService;
+use super::unready::Unready;
 use crate::resp::Clients;
 
 /// Read-only view of the node, lent to requests on the event loop.
@@ -44,11 +45,39 @@ pub(crate) struct NodeSnapshot<'a> {
 
 impl NodeSnapshot<'_> {
     /// Returns the reason why the node is not ready, if any.
-    pub(super) fn unready(&self) -> Option<&'static str> {
-        let leaving = self.is_leaving.then_some("the node is leaving");
-        let own =
-            leaving.or_else(|| self.name_conflicts.unready()).or_else(|| self.startup.unready());
-        own.or_else(|| metrics::unready(self.node, self.host, self.store_service))
+    pub(super) fn unready(&self) -> Option<Unready> {
+        let replica = self.store_service.replica();
+        if self.is_leaving {
+            return Some(Unready::Leaving);
+        }
+        if self.name_conflicts.is_name_taken() {
+            return Some(Unready::NameTaken);
+        }
+        if let Some(reason) = self.startup.unready(self.node, replica) {
+            return Some(reason);
+        }
+        if let Some(fault) = self.store_service.disk_fault().or_else(|| self.host.file_fault()) {
+            return Some(Unready::Host(fault));
+        }
+        if self.node.live_members() == 1 && self.node.seeds_waiting() > 0 {
+            return Some(Unready::NoSeedReached);
+        }
+        if replica.store().has_too_many_writers() {
+            return Some(Unready::TooManyWriters);
+        }
+        if replica.is_behind() {
+            return Some(Unready::Fetching);
+        }
+        // A node that was alone has met others. After the startup one answer is enough, or every newcomer would make the
+        // established nodes unready.
+        if replica.members() > 0 && replica.silent_members() == replica.members() {
+            return Some(Unready::SilentNodes(silent_nodes(replica)));
+        }
+        // A doubtful vote stops a rolling migration before it has silenced a majority. But if all live voters were restored,
+        // they must be ready, because a supervisor may start the next voter only then.
+        let elector = self.elector?;
+        let doubt = elector.doubt(self.node)?;
+        elector.sees_active_voter(self.node).then_some(Unready::DoubtfulVote(doubt))
     }
 
     /// Returns problems that an operator should fix, although the node is ready.
@@ -59,7 +88,13 @@ impl NodeSnapshot<'_> {
             skew_ms.map(|skew_ms| format!("its clock is {skew_ms} ms away from those of others"));
         let mut conflicts = self.changes.conflicts(self.wall_ms, CONFLICT_SHOWN_MS);
         let conflict = conflicts.remove(&names::text(self.node.local().name));
-        skew_ms.into_iter().chain(conflict).chain(self.partial_reach_warning()).collect()
+        let doubt = self.elector.and_then(|it| it.doubt(self.node)).map(|doubt| doubt.to_string());
+        skew_ms
+            .into_iter()
+            .chain(conflict)
+            .chain(doubt)
+            .chain(self.partial_reach_warning())
+            .collect()
     }
 
     /// Returns a warning if some members are reachable by only one of UDP and TCP.
@@ -97,6 +132,7 @@ impl NodeSnapshot<'_> {
         let mut evidence = Evidence::new(false);
         evidence.view = self.members();
         evidence.excluded = self.exclusions();
+        evidence.warnings = self.warnings();
         evidence.changes = self.changes.since(0);
         evidence.add_metrics(&metrics::collect(self.node, self.store_service, None).0);
         evidence
@@ -105,7 +141,7 @@ impl NodeSnapshot<'_> {
     pub(super) fn status(&self) -> StatusView {
         let mut view = status_view(self.node, self.now, self.changes, self.store_service);
         view.cluster.leader = self.leader(&LeaderQuery::default()).ok();
-        view.unready = self.unready().map(ToOwned::to_owned);
+        view.unready = self.unready().map(|reason| reason.to_string());
         view
     }
 }

@@ -7,10 +7,11 @@ use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use kv_config::greeting::NO_SEED_REACHED;
 use kv_store::Replica;
-use rumormill::{Instant, Node};
+use rumormill::{Instant, Node, NodeName};
 use rumormill_mio::SeedNames;
+
+use super::unready::Unready;
 
 /// Time for which reads wait for seeds to answer. Seeds that answer later may still hold keys.
 const SEED_TIMEOUT: Duration = Duration::from_secs(10);
@@ -19,9 +20,8 @@ const SEED_TIMEOUT: Duration = Duration::from_secs(10);
 const ALONE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Replaces [`ALONE_TIMEOUT`] while a seed's name does not resolve: DNS servers cache negative answers for 30 s.
 const UNRESOLVED_TIMEOUT: Duration = Duration::from_secs(30);
-
-const FETCHING: &str = "the node is still fetching what others have written";
-const UNANSWERED: &str = "not all other nodes have accepted this node and answered it yet";
+/// Interval at which a node that may be cut off asks another member for an answer.
+const WITNESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Progress of resolving the seeds that were given as names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -54,9 +54,11 @@ pub(super) struct Startup {
     /// Seeds whose first join attempt has neither succeeded nor failed.
     pending_seeds: HashSet<SocketAddr>,
     resolution: Resolution,
-    unready: Option<&'static str>,
-    /// Whether the node has joined through its seeds, but none of the nodes that it listed last has answered.
-    is_unanswered: bool,
+    /// The nodes that this node listed last, if it has joined through its seeds and none of those nodes has answered.
+    unanswered: Vec<NodeName>,
+    /// Time at which the next witness is asked, and the number of witnesses that were asked so far.
+    witness_at: Instant,
+    witnesses: usize,
     /// Whether the store has stopped loading while a live node had not answered.
     has_late_members: bool,
     is_over: bool,
@@ -70,21 +72,64 @@ impl Startup {
         has_names: bool,
     ) -> Self {
         let resolution = if has_names { Resolution::Pending } else { Resolution::Resolved };
-        let unready = Some("the node has just started");
         Self {
             began: now,
             pending_seeds: pending_seeds.into_iter().collect(),
             resolution,
-            unready,
-            is_unanswered: false,
-            has_late_members: false,
-            is_over: false,
+            ..Self::default()
         }
     }
 
     /// Returns the reason why the node is not ready, during startup.
-    pub(super) const fn unready(&self) -> Option<&'static str> {
-        self.unready
+    pub(super) fn unready(&self, node: &Node, replica: &Replica) -> Option<Unready> {
+        if self.is_over {
+            None
+        } else if replica.silent_members() > 0 {
+            Some(Unready::SilentNodes(silent_nodes(replica)))
+        } else if replica.members() == 0 && !self.unanswered.is_empty() {
+            Some(Unready::GoneNodes(self.unanswered.clone()))
+        } else if node.live_members() > 1 {
+            Some(Unready::Fetching)
+        } else if node.seeds_waiting() > 0 {
+            Some(Unready::NoSeedReached)
+        } else if self.has_unresolved_names() {
+            Some(Unready::SeedUnresolved)
+        } else {
+            Some(Unready::MayBeKnown)
+        }
+    }
+
+    /// Returns the address of a *witness* that the caller must join once, if all other nodes have gone without an answer.
+    ///
+    /// A witness is any live member, such as a server of a cell. Its answer shows that this node is not cut off.
+    pub(super) fn take_due_witness(
+        &mut self,
+        now: Instant,
+        node: &Node,
+        replica: &Replica,
+    ) -> Option<SocketAddr> {
+        if self.unanswered.is_empty() || replica.members() > 0 || now < self.witness_at {
+            return None;
+        }
+        self.witness_at = now + WITNESS_INTERVAL;
+        self.witnesses += 1;
+        let mut others = node.members().live().filter(|member| member.name != node.local().name);
+        let turn = self.witnesses.checked_rem(node.live_members().saturating_sub(1))?;
+        others.nth(turn).map(|member| member.addr)
+    }
+
+    /// Handles the answer of any member to a join.
+    pub(super) fn on_answer(&mut self, replica: &Replica) {
+        if replica.members() == 0 && !core::mem::take(&mut self.unanswered).is_empty() {
+            tracing::warn!(
+                "all other nodes went away before answering: this node lacks their keys until one returns"
+            );
+        }
+    }
+
+    /// Stops waiting for a node that the operator has declared gone. Returns whether that node was awaited.
+    pub(super) fn on_forgotten(&mut self, name: &str) -> bool {
+        self.unanswered.extract_if(.., |node| kv_config::names::is_called(node, name)).count() > 0
     }
 
     /// Returns whether a seed that was given as a name has no address yet.
@@ -112,9 +157,9 @@ impl Startup {
         }
         if replica.members() > 0 {
             self.await_members(replica);
-        } else if self.is_unanswered {
-            // All other nodes have gone without an answer, so it is probably this node that is cut off. As with a seed
-            // that does not answer, the node serves what it has, but is not ready.
+        } else if !self.unanswered.is_empty() {
+            // All other nodes have gone without an answer, so this node may be the one that is cut off. Until a witness
+            // has answered, the node serves what it has, but is not ready.
             replica.expect_members(false);
         } else if node.live_members() > 1 {
             replica.expect_members(false);
@@ -123,22 +168,16 @@ impl Startup {
                 replica.finish_initial_sync();
             }
             self.is_over = replica.has_synced();
-            self.unready = Some(FETCHING);
         } else {
             let waited = now.saturating_since(self.began);
             let is_joining =
                 self.resolution == Resolution::Pending || !self.pending_seeds.is_empty();
             replica.expect_members(is_joining && waited < SEED_TIMEOUT);
-            let (reason, timeout) = match self.resolution {
-                _ if node.seeds_waiting() > 0 => (NO_SEED_REACHED, Duration::MAX),
-                Resolution::Resolved => {
-                    ("the node is waiting for members that may know it", ALONE_TIMEOUT)
-                }
-                Resolution::Pending | Resolution::Unresolved => {
-                    ("a name in --join does not resolve yet", UNRESOLVED_TIMEOUT)
-                }
+            let timeout = match self.resolution {
+                _ if node.seeds_waiting() > 0 => Duration::MAX,
+                Resolution::Resolved => ALONE_TIMEOUT,
+                Resolution::Pending | Resolution::Unresolved => UNRESOLVED_TIMEOUT,
             };
-            self.unready = Some(reason);
             if waited >= timeout && !replica.is_loading() {
                 replica.finish_initial_sync();
                 self.is_over = true;
@@ -149,38 +188,37 @@ impl Startup {
                 "loading has ended with keys missing: the nodes that had them are gone, or the store is full"
             );
         }
-        self.unready.take_if(|_| self.is_over);
     }
 
     /// Ends the startup once every live node has answered, and the store has loaded what they reported.
     fn await_members(&mut self, replica: &mut Replica) {
         let silent = replica.silent_members();
         // A first node is not loading, and must still become ready if its first visitor dies without a word.
-        self.is_unanswered = silent == replica.members() && replica.is_loading();
-        if self.is_unanswered {
+        let is_unanswered = silent == replica.members() && replica.is_loading();
+        self.unanswered = if is_unanswered { silent_nodes(replica) } else { Vec::new() };
+        if is_unanswered {
             // Without any answer the store has no idea which keys exist, so its timeout must not start yet.
             replica.restart_initial_sync();
         } else if silent > 0 && replica.has_synced() {
             // The node serves reads from here on, so that one broken path does not make the node useless.
-            if !core::mem::replace(&mut self.has_late_members, true) {
-                tracing::warn!(
-                    silent,
-                    "this node is not ready, because live nodes have not answered it: see `kv-demo doctor`"
-                );
-            }
+            self.has_late_members = true;
         } else if core::mem::take(&mut self.has_late_members) && replica.is_incomplete() {
             // A late answer has shown further keys, which must be loaded like the first ones.
             replica.restart_initial_sync();
         }
         self.is_over = silent == 0 && replica.has_synced();
-        self.unready = Some(if silent > 0 { UNANSWERED } else { FETCHING });
     }
+}
+
+/// Returns the live nodes that have not sent the status of their stores.
+pub(super) fn silent_nodes(replica: &Replica) -> Vec<NodeName> {
+    replica.silent_names().filter_map(|name| NodeName::new(name).ok()).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use kv_store::{Limits, Origin, Store};
-    use rumormill::{BootEpoch, Config, Identity, Incarnation, NodeName, Params};
+    use rumormill::{BootEpoch, Config, Identity, Incarnation, Params};
 
     use super::*;
 
@@ -208,7 +246,7 @@ mod tests {
         let mut replica = replica();
         seconds.map(|second| {
             start.on_turn(Instant::ZERO + Duration::from_secs(second), node, &mut replica);
-            (replica.is_loading(), start.unready().is_some())
+            (replica.is_loading(), start.unready(node, &replica).is_some())
         })
     }
 
@@ -228,7 +266,7 @@ mod tests {
         // Attempts to join members of the last run may fail much later.
         let mut start = Startup::new(Instant::ZERO, [seed()], false);
         start.on_turn(Instant::ZERO + ALONE_TIMEOUT, &self::node(), &mut replica());
-        assert!(start.unready().is_none() && start.on_attempt_finished(seed()));
+        assert!(start.is_over && start.on_attempt_finished(seed()));
         // The seed is down: this may be the first node.
         let mut start = Startup::new(Instant::ZERO, [seed()], false);
         assert!(start.on_attempt_finished(seed()) && !start.on_attempt_finished(seed()));

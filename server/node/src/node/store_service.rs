@@ -167,12 +167,6 @@ impl StoreService {
         self.replica.store().digest()
     }
 
-    /// Returns whether the replica may lack writes of other nodes: it lags, or no member has reported yet.
-    pub(crate) fn is_behind(&self) -> bool {
-        let members = self.replica.members();
-        self.replica.is_behind() || members > 0 && self.replica.silent_members() == members
-    }
-
     /// Adds the store's metrics.
     pub(crate) fn add_metrics(&self, metrics: &mut Metrics) {
         let (store, replica) = (self.replica.store(), &self.replica);

@@ -146,8 +146,10 @@ pub(super) async fn health(
 }
 
 pub(super) async fn readiness(State(handle): State<Handle<Command>>) -> Result<String, HttpError> {
-    let (unready, warnings) =
-        read_node(&handle, |snapshot| (snapshot.unready(), snapshot.warnings())).await?;
+    let (unready, warnings) = read_node(&handle, |snapshot| {
+        (snapshot.unready().map(|why| why.to_string()), snapshot.warnings())
+    })
+    .await?;
     if let Some(why) = unready {
         let is_isolated = why == kv_config::greeting::NO_SEED_REACHED;
         let code = is_isolated.then_some(rumormill_host::refusal_code::RefusalCode::NoSeedReached);
