@@ -138,6 +138,7 @@ const EXPECTATIONS: &[Expectation] = &[
         .hidden_from("other operate"),
     allow("PUT /v1/agent/maintenance", "?enable=false", "operate"),
     allow("PUT /v1/agent/reload", "", "operate"),
+    allow("POST /decommission", "", "operate"),
     allow("POST /leave", "", "operate"),
 ];
 
@@ -153,17 +154,21 @@ fn every_route_of_a_node_admits_exactly_the_expected_tokens() {
     let files = AccessFiles::new(&dir);
     let key = dir.file("gossip.key", "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n");
     let flags = [&files.flags()[..], &["--encrypt-key-file", key.to_str().unwrap()]].concat();
-    let node = Node::start(&dir, "n1", &flags);
-    let prepare = |line, body| assert_eq!(request(node.http, Some("admin"), line, body).0, 200);
+    let prepare = |node: &Node, line, body| assert_eq!(request(node.http, Some("admin"), line, body).0, 200);
+    let start = |name| {
+        let node = Node::start(&dir, name, &flags);
+        prepare(&node, "PUT /kv/a/k", "1");
+        node
+    };
+    let mut node = start("n1");
     wait_for("the node is ready", || (node.get("/readyz").0 == 200).then_some(()));
-    prepare("PUT /kv/a/k", "1");
     let mut mistakes = Vec::new();
     for expectation in EXPECTATIONS {
         let route = expectation.route.replace("* ", "GET ");
         let line = format!("{}{}", route.trim_end_matches('*'), expectation.suffix);
         for client in CLIENTS {
             // An earlier request may have removed the service or its check.
-            prepare("PUT /v1/agent/service/register?replace-existing-checks", SERVICE);
+            prepare(&node, "PUT /v1/agent/service/register?replace-existing-checks", SERVICE);
             let token = Some(client).filter(|client| *client != "nobody");
             let (status, response) = request(node.http, token, &line, expectation.body);
             if status != expectation.status_for(client) {
@@ -174,6 +179,10 @@ fn every_route_of_a_node_admits_exactly_the_expected_tokens() {
             {
                 mistakes.push(format!("{head} by {client} differs from GET"));
             }
+        }
+        if expectation.route == "POST /decommission" {
+            // The request has stopped the node.
+            node = start("n2");
         }
     }
     assert!(mistakes.is_empty(), "{mistakes:#?}");

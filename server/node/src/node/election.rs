@@ -154,7 +154,7 @@ impl Elector {
 
 /// Adds or removes the tag by which the other voters know that this node distrusts its vote.
 fn announce_recovery(node: &mut Node, now: Instant, is_recovering: bool) {
-    let kept = node.local().tags().filter(|&(key, _)| key != RECOVERING);
+    let kept = node.local().tags().iter().filter(|&(key, _)| key != RECOVERING);
     let tags = kept.chain(is_recovering.then_some((RECOVERING, "1")));
     let tags: Vec<_> = tags.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
     if let Err(error) = node.set_tags(now, tags) {

@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 
 use super::name_conflicts::NameConflicts;
 use super::store_service::{HandoffOutcome, StoreService};
+use crate::channels::{ELECTION, INDEXES, NAMES, SERVICES, STORE};
 use crate::resp::Clients;
 
 /// The way in which a node has stopped.
@@ -117,8 +118,18 @@ impl Leave {
         if !is_drained && waited < drain_limit(self.limit) {
             return;
         }
+        let handoff = store.finish_handoff();
+        // The leave message withdraws the node's services and its vote anyway.
+        for channel in [ELECTION, NAMES, SERVICES, INDEXES] {
+            node.exempt_from_drain(channel);
+        }
+        // A member that misses a broadcast of the store fetches the write from a node that has confirmed it. Without such a
+        // node, the broadcasts are the last chance of the writes.
+        if handoff.is_confirmed() {
+            node.exempt_from_drain(STORE);
+        }
         self.step = Step::Announcing(LeaveReport {
-            handoff: store.finish_handoff(),
+            handoff,
             unsent: clients.map_or(0, Clients::drop_unsent_messages),
             gossip: Abandoned::default(),
         });

@@ -23,6 +23,11 @@ impl HandoffOutcome {
         self.lacks_heir && !self.is_on_disk
     }
 
+    /// Returns whether the keys are safe, and another node has this node's own writes, if there is another node.
+    pub(crate) const fn is_confirmed(&self) -> bool {
+        !self.may_lose_keys() && (self.written == 0 || self.acked_by > 0 || self.members == 0)
+    }
+
     /// Stops counting on the node's disk.
     pub(crate) const fn discard_disk(&mut self) {
         self.is_on_disk = false;
