@@ -23,6 +23,8 @@ mod roster;
 mod route_log;
 mod seeds;
 mod setup;
+#[cfg(test)]
+mod simulation;
 mod snapshot;
 mod startup;
 mod status;

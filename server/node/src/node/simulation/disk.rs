@@ -1,0 +1,128 @@
+//! A disk in memory, which loses its unsynced changes in a crash.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use kv_store::Changes;
+
+use crate::disk::{Saved, SnapshotReply};
+use crate::node::host::StoreDisk;
+use crate::node::restore::OpenedDisk;
+
+#[derive(Clone, Debug, Default)]
+struct Content {
+    records: BTreeMap<Bytes, Bytes>,
+    known: Bytes,
+    members: Vec<SocketAddr>,
+    roster: Bytes,
+    ballot: Bytes,
+    copy_id: Option<String>,
+    is_closed: bool,
+}
+
+#[derive(Debug, Default)]
+struct DiskState {
+    durable: Content,
+    /// The content with the changes that have not been synced, if there are any.
+    unsynced: Option<Content>,
+    /// Number of the last change since the disk was opened.
+    written: u64,
+}
+
+/// A handle of a disk, which the machine and its process share.
+#[derive(Clone, Debug, Default)]
+pub(super) struct MemoryDisk(Rc<RefCell<DiskState>>);
+
+impl MemoryDisk {
+    pub(super) fn open(&self) -> OpenedDisk {
+        let state = &mut *self.0.borrow_mut();
+        let Content { records, known, members, roster, ballot, copy_id, is_closed } =
+            state.durable.clone();
+        (state.unsynced, state.written, state.durable.is_closed) = (None, 0, false);
+        let saved = Saved {
+            known,
+            records: records.into_values().collect(),
+            is_whole: is_closed,
+            members,
+            ballot,
+        };
+        OpenedDisk { disk: Box::new(self.clone()), saved, roster, copy_id }
+    }
+
+    pub(super) fn needs_sync(&self) -> bool {
+        self.0.borrow().unsynced.is_some()
+    }
+
+    /// Makes all changes durable, and returns the number of the last one.
+    pub(super) fn sync(&self) -> u64 {
+        let state = &mut *self.0.borrow_mut();
+        if let Some(content) = state.unsynced.take() {
+            state.durable = content;
+        }
+        state.written
+    }
+
+    pub(super) fn close(&self) {
+        self.change(|content| content.is_closed = true);
+        self.sync();
+    }
+
+    /// Replaces the content by that of a copy, which the real disk recognises by the creation time of its file.
+    pub(super) fn replace_by_copy(&self, id: String) {
+        let content = &mut self.0.borrow_mut().durable;
+        (content.copy_id, content.roster, content.is_closed) = (Some(id), Bytes::new(), false);
+    }
+
+    pub(super) fn has_key(&self, key: &str) -> bool {
+        self.0.borrow().durable.records.contains_key(key.as_bytes())
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Content)) {
+        let state = &mut *self.0.borrow_mut();
+        change(state.unsynced.get_or_insert_with(|| state.durable.clone()));
+    }
+
+    fn next_number(&self) -> u64 {
+        self.0.borrow_mut().written += 1;
+        self.0.borrow().written
+    }
+}
+
+impl StoreDisk for MemoryDisk {
+    fn pending_len_max(&self) -> usize {
+        usize::MAX
+    }
+
+    fn write(&mut self, changes: Changes) -> u64 {
+        self.change(|content| {
+            content.known = changes.known;
+            for (key, record) in changes.keys {
+                match record {
+                    Some(record) => content.records.insert(key, record),
+                    None => content.records.remove(&key),
+                };
+            }
+        });
+        self.next_number()
+    }
+
+    fn write_ballot(&mut self, ballot: Bytes) -> u64 {
+        self.change(|content| (content.ballot, content.copy_id) = (ballot, None));
+        self.next_number()
+    }
+
+    fn save_members(&self, members: Vec<SocketAddr>) {
+        self.change(|content| content.members = members);
+    }
+
+    fn save_roster(&self, roster: Bytes) {
+        self.change(|content| content.roster = roster);
+    }
+
+    fn request_snapshot(&self, _: SnapshotReply) {
+        unreachable!("the stories make no backups");
+    }
+}

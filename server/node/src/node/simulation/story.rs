@@ -1,0 +1,302 @@
+//! Draws a cluster, and a few rounds in which a fault overlaps an operator's steps. The cluster must recover after each round.
+
+use std::time::Duration;
+
+use kv_config::Preset;
+use rumormill_group::election::Algorithm;
+use rumormill_sim::chance::Part;
+use rumormill_sim::{Chance, Hash, Ratio};
+use tokio::sync::oneshot;
+
+use super::checks::{RECOVERY_LIMIT, Verdict, require};
+use super::disk::MemoryDisk;
+use super::fleet::{Fault, Fleet, LeaveRequest, Plan, SECOND, Seeds};
+use crate::node::command::Command;
+use crate::node::unready::Unready;
+
+const ROUNDS: usize = 3;
+const HALF: Ratio = Ratio::percent(50);
+
+/// Runs the story of a seed. Returns the hash of all its traffic, or the story up to a violation.
+pub(super) fn run(seed: u64) -> Result<Hash, String> {
+    let mut chance = Chance::child(seed, Part::Scenario);
+    let plan = draw_plan(&mut chance);
+    let mut fleet = Fleet::new(seed, chance, plan);
+    for _ in 0..fleet.plan.size {
+        fleet.add_machine();
+    }
+    match fleet.recover().and_then(|()| (0..ROUNDS).try_for_each(|_| fleet.run_round())) {
+        Ok(()) => Ok(fleet.world.hash()),
+        Err(violation) => {
+            fleet.note(format_args!("VIOLATION: {violation}"));
+            Err(fleet.story.join("\n"))
+        }
+    }
+}
+
+fn draw_plan(chance: &mut Chance) -> Plan {
+    use Seeds::{Addresses, Once, ReadyNodes, Retired, RunningNodes, Server};
+    let size = *chance.pick(&[1, 1, 2, 2, 2, 3, 3, 3, 3, 4, 5, 6]);
+    let seeds = *chance.pick(&[Addresses, Server, RunningNodes, ReadyNodes, Once, Retired]);
+    let election = chance
+        .pick(&[None, None, None, None, Some(Algorithm::Votes), Some(Algorithm::ZooKeeper)])
+        .clone();
+    let disks = *chance.pick(&[Ratio::ZERO, HALF, Ratio::ONE]);
+    Plan {
+        size,
+        seeds,
+        // A node whose seed never answers is not ready on its own, as "When a node is ready" in the manual says.
+        has_server: chance.happens(Ratio::percent(25))
+            || seeds == Server
+            || seeds == Retired && size == 1,
+        has_key: chance.happens(HALF),
+        preset: *chance.pick(&[Preset::Lan, Preset::Lan, Preset::Lan, Preset::Local]),
+        // The program refuses a voter without a disk.
+        disks: if election.is_some() { Ratio::ONE } else { disks },
+        election,
+        latency: Duration::from_micros(*chance.pick(&[100, 2_000, 20_000])),
+        sync_takes: Duration::from_millis(*chance.pick(&[1, 10, 100])),
+    }
+}
+
+impl Fleet {
+    /// Draws a delay. The ranges end on both sides of the nodes' timeouts.
+    fn draw_delay(&mut self) -> Duration {
+        let (least, most) = *self.chance.pick(&[(0, 1), (0, 1), (1, 8), (8, 12), (18, 35)]);
+        self.chance.between(least * SECOND, most * SECOND)
+    }
+
+    fn wait_a_while(&mut self) -> Verdict {
+        let delay = self.draw_delay();
+        self.pass(delay)
+    }
+
+    fn draw_machine(&mut self) -> usize {
+        let running = self.running();
+        *self.chance.pick(&running)
+    }
+
+    fn run_round(&mut self) -> Verdict {
+        if self.chance.happens(Ratio::percent(60)) {
+            let (one, other) = (self.draw_machine(), self.draw_machine());
+            let faults = [
+                Fault::SwitchDown,
+                Fault::CutOff(one),
+                Fault::NoRoute(one, other),
+                Fault::UdpBlocked(one),
+                Fault::Paused(one),
+            ];
+            let fault = *self.chance.pick(&faults);
+            self.begin_fault(fault);
+            self.wait_a_while()?;
+        }
+        self.running().into_iter().for_each(|index| self.write(index));
+        let index = self.draw_machine();
+        match self.chance.below(7) {
+            0 | 1 => self.replace(index)?,
+            2 => self.deploy()?,
+            3 => self.cut_power()?,
+            4 => self.leave(&self.running(), false)?,
+            // The number of voters is fixed by `--expect`.
+            _ if self.plan.election.is_some() => self.migrate_beside_repair(index)?,
+            5 if self.running().len() > 2 => self.leave(&[index], true)?,
+            _ => drop(self.add_machine()),
+        }
+        self.recover()
+    }
+
+    fn begin_fault(&mut self, fault: Fault) {
+        let lasts = self.draw_delay() + self.draw_delay() + self.draw_delay();
+        self.note(format_args!("{fault:?} for {lasts:.1?}"));
+        self.fault = Some((fault, self.world.now() + lasts));
+        self.recent_faults.push(fault);
+        self.apply_fault();
+    }
+
+    fn write(&mut self, index: usize) {
+        let key = format!("k{}", self.next_number());
+        let (reply, mut answer) = oneshot::channel();
+        let value = vec![7; *self.chance.pick(&[10, 10, 5_000])];
+        self.command(
+            index,
+            Command::Write { key: key.clone().into(), value: Some(value.into()), reply },
+        );
+        if matches!(answer.try_recv(), Ok(Ok(_))) {
+            self.keys.insert(key);
+        }
+    }
+
+    fn kill(&mut self, index: usize) {
+        self.note(format_args!("machine {index} is killed"));
+        self.world.crash(self.machines[index].run.take().unwrap().id);
+        // Known limits: "A node that dies can lose its latest writes".
+        self.write_off_lost_keys();
+    }
+
+    /// Tells nodes to leave at the same time, and waits until they have stopped.
+    fn leave(&mut self, indexes: &[usize], decommissions: bool) -> Verdict {
+        for &index in indexes {
+            self.note(format_args!("machine {index} is told to leave, for good: {decommissions}"));
+            let (reply, report) = oneshot::channel();
+            let keys = self.keys.iter().filter(|key| self.has_key(index, key)).cloned().collect();
+            let request = LeaveRequest { at: self.world.now(), decommissions, keys, report };
+            self.machines[index].run.as_mut().unwrap().leave = Some(request);
+            self.command(index, Command::LeaveAndReply { decommissions, reply });
+        }
+        while indexes.iter().any(|&index| self.machines[index].run.is_some()) {
+            self.pass(SECOND / 10)?;
+        }
+        Ok(())
+    }
+
+    fn copy_disk(&mut self, index: usize) {
+        self.note(format_args!("the disk of machine {index} is replaced by a copy"));
+        let id = self.next_number().to_string();
+        self.machines[index].disk.as_ref().unwrap().replace_by_copy(id);
+        self.machines[index].is_new = true;
+    }
+
+    /// Stops or kills a node, and starts it again, perhaps with another name, address or disk.
+    fn replace(&mut self, index: usize) -> Verdict {
+        if self.chance.happens(HALF) {
+            self.kill(index);
+        } else {
+            self.leave(&[index], false)?;
+        }
+        let sometimes = Ratio::percent(35);
+        if self.chance.happens(sometimes) {
+            let addr = self.new_addr();
+            let former = core::mem::replace(&mut self.machines[index].addr, addr);
+            self.machines[index].is_new = true;
+            if self.chance.happens(sometimes) {
+                self.start_stranger(former);
+            }
+        }
+        // Known limits, "Elections": a voter that gets a new name or an empty disk needs further steps of the operator.
+        let is_voter = self.plan.election.is_some();
+        if !is_voter && self.chance.happens(sometimes) {
+            (self.machines[index].name, self.machines[index].is_new) = (self.new_name(), true);
+        }
+        if self.machines[index].disk.is_some() && self.chance.happens(sometimes) {
+            if is_voter || self.chance.happens(HALF) {
+                self.copy_disk(index);
+            } else {
+                self.note(format_args!("the disk of machine {index} is emptied"));
+                (self.machines[index].disk, self.machines[index].is_new) =
+                    (Some(MemoryDisk::default()), true);
+                self.write_off_lost_keys();
+            }
+        }
+        self.wait_a_while()?;
+        self.start_machine(index);
+        Ok(())
+    }
+
+    fn start_machine(&mut self, index: usize) {
+        // Without seeds and without a disk, a node has no way to know its cluster.
+        self.machines[index].is_new |=
+            self.is_joined_by_hand() && self.machines[index].disk.is_none();
+        self.start(index);
+    }
+
+    /// Replaces all nodes, each when the previous one is ready.
+    fn deploy(&mut self) -> Verdict {
+        for index in self.running() {
+            self.replace(index)?;
+            self.join_if_new(index)?;
+            self.expect_within(RECOVERY_LIMIT, |fleet| fleet.check_ready(index))?;
+            self.write(index);
+        }
+        Ok(())
+    }
+
+    fn cut_power(&mut self) -> Verdict {
+        self.running().into_iter().for_each(|index| self.kill(index));
+        self.wait_a_while()?;
+        if self.chance.happens(HALF) {
+            self.begin_fault(Fault::SwitchDown);
+        }
+        Ok(())
+    }
+
+    /// Stops one voter for a repair, and moves the others to new disks for as long as each becomes ready.
+    fn migrate_beside_repair(&mut self, repaired: usize) -> Verdict {
+        self.leave(&[repaired], false)?;
+        let voters = self.running();
+        if voters.len() <= self.plan.size / 2 {
+            return Ok(());
+        }
+        for &index in &voters[..2] {
+            self.leave(&[index], false)?;
+            self.copy_disk(index);
+            self.start(index);
+            self.join_if_new(index)?;
+            // The operator relies on the node to say that it cannot vote, and then takes the step that the node names.
+            let doubt = move |fleet: &Self| match fleet.snapshot(index)?.unready()? {
+                Unready::DoubtfulVote(doubt) => Some(doubt),
+                _ => None,
+            };
+            self.expect_within(RECOVERY_LIMIT, |fleet| {
+                require!(
+                    doubt(fleet).is_some() || fleet.leader(index).is_some(),
+                    "machine {index} has no leader, and does not say why"
+                );
+                Ok(())
+            })?;
+            self.machines[index].moved_store = doubt(self).map(|doubt| doubt.copy_id);
+            self.leave(&[index], false)?;
+            self.start(index);
+            self.expect_within(RECOVERY_LIMIT, |fleet| {
+                require!(fleet.leader(index).is_some(), "the moved machine {index} has no leader");
+                fleet.check_ready(index)
+            })?;
+        }
+        Ok(())
+    }
+
+    fn outlast_fault(&mut self) -> Verdict {
+        while self.fault.is_some() {
+            self.pass(SECOND / 10)?;
+        }
+        Ok(())
+    }
+
+    /// Runs `kv-demo join` once at a new machine without seeds. The command fails during a fault, so the operator waits.
+    fn join_if_new(&mut self, index: usize) -> Verdict {
+        if self.is_joined_by_hand() && self.machines[index].is_new {
+            self.outlast_fault()?;
+            self.note(format_args!("machine {index} is joined"));
+            let mut seeds = self.addresses();
+            seeds.retain(|&seed| seed != self.machines[index].addr);
+            let (reply, _outcome) = oneshot::channel();
+            self.command(index, Command::JoinOnce { seeds, within: 5 * SECOND, reply });
+            self.pass(SECOND / 2)?;
+        }
+        Ok(())
+    }
+
+    /// Starts the machines that are down, together or one after the other, and requires the cluster to become whole.
+    fn recover(&mut self) -> Verdict {
+        let is_staggered = self.chance.happens(Ratio::percent(30));
+        for index in 0..self.machines.len() {
+            if self.machines[index].run.is_none() && !self.machines[index].is_removed {
+                self.start_machine(index);
+                if is_staggered {
+                    self.wait_a_while()?;
+                }
+            }
+        }
+        self.running().into_iter().try_for_each(|index| self.join_if_new(index))?;
+        self.outlast_fault()?;
+        // The last suspicions must have passed too, before the next round counts the nodes as healthy.
+        self.expect_within(RECOVERY_LIMIT, Self::check_whole)?;
+        self.pass(3 * SECOND)?;
+        self.expect_within(RECOVERY_LIMIT, Self::check_whole)?;
+        self.note("the cluster is whole");
+        self.whole_at = self.world.now();
+        self.settled_keys.clone_from(&self.keys);
+        self.recent_faults.clear();
+        self.machines.iter_mut().for_each(|machine| machine.is_new = false);
+        Ok(())
+    }
+}
