@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The Kubernetes manifests in `deploy/` make one system, which serves its clients through restarts and scaling.
+"""The Kubernetes manifests in `deploy/` make one system, which serves its clients through restarts, power cuts and scaling.
 
 The pods run on the stand-in in `mock_kubernetes.py`. Each node has clients from when it is ready until a step takes it
 away. They write to the cell and to the store, hold two locks, and look up the services of the other nodes. Whenever a
@@ -360,6 +360,23 @@ class System:
         for pod in reversed(owner.pods):
             self.restart(owner, [pod])
 
+    def destroy_all(self) -> tuple[int, int]:
+        """Cuts the power of all pods and of their clients. Returns the numbers of nodes and of servers."""
+        counts = len(self.nodes.pods), len(self.servers.pods)
+        self.remove_clients(self.nodes.pods)
+        for owner in (self.servers, self.nodes):
+            owner.destroy_pods(owner.pods)
+        self.note("the power has failed")
+        return counts
+
+    def resume_clients(self) -> None:
+        for pod in self.cluster.pods:
+            pod.wait_ready()
+        self.wait_for_cell()
+        self.wait_for_members(self.cluster.pods)
+        self.note("the cluster is whole")
+        self.add_clients(self.nodes.pods)
+
     def wait_for_cell(self) -> dict:
         """Waits until all servers are healthy voters, and returns the cell's status."""
         outputs = []
@@ -439,6 +456,32 @@ class System:
             self.send_burst()
             self.fill(self.nodes, replicas)
 
+    def cut_power(self) -> None:
+        """The nodes return after the cell, without their programs, whose locks must then become free."""
+        held = [f"locks/{node.address}/of-node" for node in self.nodes.pods]
+        nodes, servers = self.destroy_all()
+        self.fill(self.servers, servers)
+        time.sleep(self.random.choice([10, 20]))
+        self.fill(self.nodes, nodes)
+        self.resume_clients()
+        deadline = time.monotonic() + 20
+        while held and time.monotonic() < deadline:
+            time.sleep(1)
+            held = [key for key in held if self.servers.pods[0].request("GET", f"/v1/kv/{key}").json()[0].get("Session")]
+        for key in held:
+            self.ledger.report("a dead program keeps its lock", key)
+
+    def boot_before_network(self) -> None:
+        """After a power cut, all machines are back before their switch."""
+        nodes, servers = self.destroy_all()
+        self.cluster.set_network_down(True)
+        self.nodes.create_pods(nodes)
+        self.servers.create_pods(servers)
+        time.sleep(self.random.choice([5, 15, 35]))
+        self.cluster.set_network_down(False)
+        self.note("the network is back")
+        self.resume_clients()
+
     def take_step(self, name: str, action: Callable[[], object]) -> None:
         self.ledger.step += 1
         print(f"step {self.ledger.step}: {name} (load average {os.getloadavg()[0]:.1f})", flush=True)
@@ -477,6 +520,8 @@ STEPS = {
         System.lose_node,
         System.roll_nodes,
         System.scale_nodes,
+        System.cut_power,
+        System.boot_before_network,
     )
 }
 

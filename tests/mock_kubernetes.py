@@ -94,10 +94,15 @@ class Pod:
         pid, own = self.sandbox.pid, os.readlink("/proc/self/ns/net")
         wait_until(lambda: os.readlink(f"/proc/{pid}/ns/net") != own, "the pod has a network", interval=0.005)
         run("ip", "link", "add", self.link, "up", "master", "pods", "type", "veth", "peer", "eth0", "netns", pid)
+        self.set_isolated(self.cluster.is_network_down)
         commands = (
             f"link set lo up\naddr add {self.address}/16 dev eth0\nlink set eth0 up\nroute add default via {GATEWAY}\n"
         )
         run("nsenter", f"--target={pid}", "--net", "ip", "-batch", "-", stdin=commands)
+
+    def set_isolated(self, is_isolated: bool) -> None:
+        """Isolated pods reach the DNS server and the test's clients, but not each other."""
+        run("ip", "link", "set", self.link, "type", "bridge_slave", "isolated", "on" if is_isolated else "off")
 
     def find_volume(self, owner: "StatefulSet", name: str) -> Path:
         if any(claim["metadata"]["name"] == name for claim in owner.spec["volumeClaimTemplates"]):
@@ -211,6 +216,7 @@ class Kubernetes:
 
     def __init__(self, folder: Path, program: Path, dns_lag_s: float, skips_pauses: bool) -> None:
         self.folder, self.skips_pauses = folder, skips_pauses
+        self.is_network_down = False
         self.numbers = itertools.count()
         self.sets: dict[str, StatefulSet] = {}
         self.services: dict[str, dict] = {}
@@ -248,6 +254,11 @@ class Kubernetes:
     @property
     def pods(self) -> list[Pod]:
         return [pod for it in self.sets.values() for pod in it.pods]
+
+    def set_network_down(self, is_down: bool) -> None:
+        self.is_network_down = is_down
+        for pod in self.pods:
+            pod.set_isolated(is_down)
 
     def publish_names(self) -> None:
         records = {}

@@ -14,6 +14,7 @@
 //! | [`consul`] | responses and headers of Consul's API |
 //! | [`forward`] | forwarding of requests to another server |
 //! | [`tickets`] | request IDs, by which a cell deduplicates retries |
+//! | [`uptime`] | a new node's report to the servers of a cell |
 //! | [`throttle`], [`log_output`] | rate limit of log messages; output that a stalled reader cannot block |
 //! | [`strangers`] | the budget of a port for connections that have not authenticated |
 //! | [`tls`] | certificates, reloaded when they are renewed |
@@ -41,6 +42,7 @@ pub mod strangers;
 pub mod throttle;
 pub mod tickets;
 pub mod tls;
+pub mod uptime;
 pub mod watermark;
 
 pub use rumormill_basics::{duration, escape, file_limit, refusal_code};

@@ -8,7 +8,7 @@ pub const STORE: Channel = kv_node_shared::CHANNEL;
 pub(crate) const PUBLISHED: Channel = Channel(2);
 /// Leader election.
 pub(crate) const ELECTION: Channel = Channel(3);
-/// Reports of name conflicts. Channel 4 is taken by the chat, 8 by the subscriber counts of cells.
+/// Reports of name conflicts. Channel 4 is taken by the chat, 8 by the subscriber counts of cells, and 10 by uptimes.
 pub(crate) const NAMES: Channel = Channel(6);
 /// Announcements of services.
 pub(crate) const SERVICES: Channel = Channel(7);

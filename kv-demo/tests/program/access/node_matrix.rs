@@ -154,7 +154,8 @@ fn every_route_of_a_node_admits_exactly_the_expected_tokens() {
     let files = AccessFiles::new(&dir);
     let key = dir.file("gossip.key", "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n");
     let flags = [&files.flags()[..], &["--encrypt-key-file", key.to_str().unwrap()]].concat();
-    let prepare = |node: &Node, line, body| assert_eq!(request(node.http, Some("admin"), line, body).0, 200);
+    let prepare =
+        |node: &Node, line, body| assert_eq!(request(node.http, Some("admin"), line, body).0, 200);
     let start = |name| {
         let node = Node::start(&dir, name, &flags);
         prepare(&node, "PUT /kv/a/k", "1");

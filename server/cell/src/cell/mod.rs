@@ -140,8 +140,8 @@ pub struct Cell {
     roster: Roster,
     /// Names of live members of the gossip cluster.
     nodes: BTreeSet<Bytes>,
-    /// Gossip members that have sessions bound to them but are no longer alive, with the time when that was noticed.
-    missing_nodes: BTreeMap<Bytes, Instant>,
+    /// Gossip members that have sessions bound to them and that this leader misses or has lately missed.
+    node_absences: BTreeMap<Bytes, sessions::NodeAbsence>,
     /// Gossip members with sessions that this server has seen alive and then gone, whether or not it was leading.
     departed_nodes: BTreeSet<Bytes>,
     writes: PendingWrites,
@@ -229,7 +229,7 @@ impl Cell {
             applied,
             roster,
             nodes: BTreeSet::new(),
-            missing_nodes: BTreeMap::new(),
+            node_absences: BTreeMap::new(),
             departed_nodes: BTreeSet::new(),
             writes: PendingWrites::new(first_client),
             blocking_commands: BlockingCommands::new(first_client | 0x8000),
@@ -434,7 +434,7 @@ impl Cell {
             self.speculation = Some(self.begin_speculation());
             self.runner.load_scripts(self.state.data().scripts.iter());
             self.roster.reset_health();
-            self.missing_nodes.clear();
+            self.node_absences.clear();
         }
     }
 

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use rumormill::Instant;
+use rumormill_host::uptime::NODE_UNMET_FOR;
 
 use super::message::MessageBody;
 use super::reads::PendingRead;
@@ -18,11 +19,6 @@ use crate::consensus::ServerId;
 
 /// Time for which the gossip member that a session is bound to may be missing before the session is invalidated.
 const NODE_MISSING_FOR: Duration = Duration::from_secs(5);
-/// Time for which a leader waits for such a member if it has not seen the member since its own start.
-///
-/// A server that has restarted cannot tell a dead node from a node that has not found the server yet. If all servers
-/// return at new addresses, a node finds them only when DNS has the new addresses, which caches can delay.
-const NODE_UNMET_FOR: Duration = Duration::from_secs(90);
 /// Interval between transmissions of a renewal until the leader responds.
 const RESEND_AFTER: Duration = Duration::from_millis(250);
 
@@ -32,6 +28,16 @@ pub(super) struct Renewal {
     pub(super) caller: Caller,
     pub(super) session: SessionId,
     pub(super) sent: Option<Instant>,
+}
+
+/// A period in which the leader has missed a gossip member that has sessions.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct NodeAbsence {
+    since: Instant,
+    /// Index of the last applied entry when the absence began.
+    applied: u64,
+    /// Time at which the leader noticed the member's return.
+    until: Option<Instant>,
 }
 
 impl Cell {
@@ -123,6 +129,33 @@ impl Cell {
         self.departed_nodes = met.filter(|&node| !self.nodes.contains(node)).cloned().collect();
     }
 
+    /// Handles a gossip member's report that it has run for `uptime`.
+    ///
+    /// Suppose that the power fails everywhere, and that a lock holder's machine returns 20 s after the cell, without the
+    /// holder. The leader is still waiting for that node, and would now keep its sessions for good. The uptime shows that the
+    /// node was down while the leader missed it, so the leader ends the sessions from before that absence.
+    pub fn handle_uptime(&mut self, now: Instant, node: &[u8], uptime: Duration) {
+        self.now = self.now.max(now);
+        let Some(&NodeAbsence { since, applied, until }) = self.node_absences.get(node) else {
+            return;
+        };
+        let was_down = since + NODE_MISSING_FOR + uptime < self.now;
+        // A start after the member's return is a quick restart, which keeps its sessions.
+        let has_started_since = until.is_some_and(|until| until + uptime < self.now);
+        // The absences of a former leader are no longer kept up to date.
+        if !was_down || has_started_since || self.leases.is_none() {
+            return;
+        }
+        let ended = self.state.sessions().filter(|(_, session)| {
+            session.spec.ends_with_node && session.spec.node == node && session.created <= applied
+        });
+        let ended: Vec<_> = ended.map(|(id, _)| id).collect();
+        for id in ended {
+            // If the proposal is rejected, the next report finds the session again.
+            self.consensus.propose(vec![encode_entry(Command::EndSession(id, Ending::NodeGone))]);
+        }
+    }
+
     /// Invalidates the sessions that are bound to a gossip member that has died or left.
     pub(super) fn end_orphaned_sessions(&mut self) {
         let bound = self.state.sessions().filter(|(_, session)| session.spec.ends_with_node);
@@ -130,11 +163,19 @@ impl Cell {
         let orphans: Vec<_> =
             orphans.map(|(id, session)| (id, session.spec.node.clone())).collect();
         let gone: BTreeSet<_> = orphans.iter().map(|(_, node)| node).collect();
-        self.missing_nodes.retain(|name, _| gone.contains(name));
+        self.node_absences.retain(|name, absence| {
+            if gone.contains(name) {
+                // A member that goes away again begins a new absence.
+                return absence.until.is_none();
+            }
+            // An absence that has ended is kept for as long as the member may report its uptime.
+            self.now < *absence.until.get_or_insert(self.now) + NODE_UNMET_FOR
+        });
         for (id, node) in orphans {
             let has_met = self.departed_nodes.contains(&node);
             let timeout = if has_met { NODE_MISSING_FOR } else { NODE_UNMET_FOR };
-            let since = *self.missing_nodes.entry(node).or_insert(self.now);
+            let absence = NodeAbsence { since: self.now, applied: self.applied, until: None };
+            let since = self.node_absences.entry(node).or_insert(absence).since;
             if since + timeout <= self.now {
                 // If the proposal is rejected, the next check finds the session again.
                 self.consensus

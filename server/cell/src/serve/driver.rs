@@ -121,6 +121,7 @@ impl Driver {
             Input::Saved(Ok(number)) => self.cell.handle_saved(now, number),
             Input::Saved(Err(error)) => return Err(ServeError::Failed(error)),
             Input::View { servers, nodes } => self.cell.handle_view(now, servers, nodes),
+            Input::Uptime(node, uptime) => self.cell.handle_uptime(now, node.as_bytes(), uptime),
             Input::Addresses(addresses) => self.peers.set_addresses(addresses),
             // Handled by the loop in `run`.
             Input::Stop => {}

@@ -11,8 +11,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use rumormill::{BootEpoch, Fact, Member, MemberState, NodeName};
+use rumormill::{BootEpoch, Fact, Member, MemberState, NodeName, Sender};
 use rumormill_host::throttle::Throttle;
+use rumormill_host::uptime;
 use rumormill_redis::data::Memory;
 use rumormill_tokio::{Cluster, Events};
 use tokio::sync::mpsc;
@@ -262,6 +263,21 @@ pub(super) async fn report_name_conflicts(mut events: Events, is_name_taken: Arc
                 );
             }
             _ => {}
+        }
+    }
+}
+
+/// Passes the uptimes that new nodes report to the main loop, until the server stops.
+pub(super) async fn forward_uptimes(mut events: Events, inputs: mpsc::WeakSender<Input>) {
+    while let Some(event) = events.next().await {
+        if let Fact::Message {
+            from: Sender::Member(node), channel: uptime::CHANNEL, payload, ..
+        } = event.fact
+            && let Some(uptime) = uptime::decode(&payload)
+            && let Some(inputs) = inputs.upgrade()
+        {
+            // An uptime must not wait for room, because it would grow stale. The node repeats its report.
+            let _ = inputs.try_send(Input::Uptime(node, uptime));
         }
     }
 }

@@ -36,6 +36,8 @@ pub(super) enum Input {
     },
     /// The current Raft address of each server.
     Addresses(BTreeMap<ServerId, SocketAddr>),
+    /// A node has reported for how long it has run.
+    Uptime(rumormill::NodeName, Duration),
     Stop,
 }
 

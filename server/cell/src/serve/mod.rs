@@ -365,6 +365,7 @@ impl Server {
         tokio::spawn(peers::listen(listener, cluster.clone(), sender.downgrade()));
         let seeds = seeds::SeedFile::new(options.folder, seeds);
         tokio::spawn(gossip::run(cluster.clone(), advert, seeds, sender.downgrade()));
+        tokio::spawn(gossip::forward_uptimes(cluster.events(), sender.downgrade()));
         start_joining(&cluster, &called, has_named_seeds);
         let driver_task = tokio::spawn(driver.run());
         let handle = Handle(sender);

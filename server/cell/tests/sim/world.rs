@@ -217,6 +217,19 @@ impl World {
         }
     }
 
+    /// Delivers a node's report of its uptime to all running servers.
+    pub(crate) fn report_uptime(&mut self, node: &str, seconds: u64) {
+        for server in self.servers.values_mut() {
+            if let Some(cell) = &mut server.cell {
+                cell.handle_uptime(
+                    server.clock.at(self.now),
+                    node.as_bytes(),
+                    Duration::from_secs(seconds),
+                );
+            }
+        }
+    }
+
     /// The state machine of a server that runs.
     pub(crate) fn cell(&self, server: ServerId) -> &Cell {
         self.servers[&server].cell.as_ref().unwrap()

@@ -33,6 +33,7 @@ use super::snapshot::NodeSnapshot;
 use super::startup::{Resolution, Startup};
 use super::store_service::StoreService;
 use super::unready::ReadinessLog;
+use super::uptime::UptimeReporter;
 use super::watchers::{Watchers, version_text};
 use super::write::{PendingWrites, ThrottledWrites, WriteRejection, WriteRequest};
 use crate::channels::NAMES;
@@ -86,6 +87,8 @@ pub(crate) struct KvApp {
     silent_seeds: SilentSeeds,
     /// `None` if the node has no disk.
     roster: Option<Roster>,
+    /// `None` after a quick restart.
+    uptime: Option<UptimeReporter>,
     joins: Joins,
     startup: Startup,
     name_conflicts: NameConflicts,
@@ -101,7 +104,8 @@ impl KvApp {
         restored: RestoredNode,
         settings: AppSettings,
     ) -> Self {
-        let RestoredNode { started_at, mut store_service, members, roster, elector } = restored;
+        let RestoredNode { started_at, mut store_service, members, roster, uptime, elector } =
+            restored;
         let AppSettings { host, seeds, seed_names, random_seed, uses_steady_view, leave_timeout } =
             settings;
         node.join(time.now, &seeds);
@@ -133,6 +137,7 @@ impl KvApp {
             seeds,
             silent_seeds: SilentSeeds::default(),
             roster,
+            uptime,
             joins: Joins::default(),
             startup,
             name_conflicts: NameConflicts::default(),
@@ -571,6 +576,9 @@ impl KvApp {
     pub(super) fn begin_turn(&mut self, node: &mut Node, time: Time) {
         self.poll_seed_names(node, time);
         self.poll_roster(node, time.now);
+        if let Some(uptime) = &mut self.uptime {
+            uptime.on_turn(node, time.now);
+        }
         self.settle_joins(node, time);
         self.check_by_joining(node, time);
         self.resume_writes(node, time);

@@ -31,6 +31,7 @@ mod status;
 mod store_service;
 mod thesis_sync;
 mod unready;
+mod uptime;
 mod watchers;
 mod write;
 mod write_latency;
@@ -268,6 +269,7 @@ fn open_store(
         storage.data_dir.as_ref().map(|folder| Disk::open(folder, storage.fsync, on_synced));
     let opened = opened.transpose()?.map(|(disk, saved)| OpenedDisk {
         copy_id: disk.copy_id.clone(),
+        is_quick_restart: disk.is_quick_restart,
         roster: disk.roster.clone(),
         disk: Box::new(disk),
         saved,

@@ -71,7 +71,7 @@ impl fmt::Display for Unready {
             ),
             Self::Fetching => f.write_str("the node is still fetching what others have written"),
             Self::Host(fault) => fault.fmt(f),
-            Self::TooManyWriters => f.write_str("the store has too many writers to accept this one: upgrade all nodes"),
+            Self::TooManyWriters => f.write_str("the store has too many writers to accept this one: delete the keys of departed nodes"),
             Self::DoubtfulVote(doubt) => doubt.fmt(f),
         }
     }
