@@ -320,7 +320,7 @@ pub struct Config {
     ///
     /// All rumours from one origin follow the same tree. A single tree forms sooner than many, but its paths are up to
     /// twice as long. Members that find their own links use relays instead, and need trees only while the cluster has
-    /// members that cannot relay, such as those of release 0.1.3.
+    /// members that cannot relay, such as those that use only configured links.
     pub trees: u8,
     /// Whether mode `matching` forwards a new rumour at once, instead of at the next gossip tick. The corresponding
     /// setting of mode `classic` is [`ExtraConfig::classic_immediate`].
@@ -426,7 +426,7 @@ pub struct ExtraConfig {
     ///
     /// Turn this off if the application discards such [replays](crate::Node::is_replayed), so that a join does not move
     /// up to 30 s of the cluster's traffic in vain. The application must still discard the replays that arrive
-    /// nevertheless, for example from members of release 0.1.5. The setting applies only to the relay route.
+    /// nevertheless. The setting applies only to the relay route.
     pub fetch_replays: bool,
 }
 

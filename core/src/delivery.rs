@@ -35,7 +35,7 @@ pub enum MessageFailure {
     /// [`Config::stream_timeout`](crate::Config::stream_timeout).
     #[error("the recipient acknowledged no message within the stream timeout")]
     TimedOut,
-    /// The stream broke, and the recipient runs memberlist or release 0.1.3. Such a recipient cannot detect duplicates,
+    /// The stream broke, and the recipient runs memberlist. Such a recipient cannot detect duplicates,
     /// so the message is not sent again.
     #[error("the stream broke while it carried the message")]
     Interrupted,

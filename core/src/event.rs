@@ -440,7 +440,7 @@ pub enum Sender {
     /// A member, by name. A reliable message contains its sender's name, which may not be in this node's member list.
     /// For a datagram, the node looks up the source address.
     Member(NodeName),
-    /// An address that belongs to no live member. Reliable messages from memberlist and release 0.1.3 have such a
+    /// An address that belongs to no live member. Reliable messages from memberlist have such a
     /// sender, because they contain no name and come from an ephemeral port.
     Addr(SocketAddr),
 }

@@ -79,7 +79,7 @@
 //! A slow or lossy member can delay the others for some seconds, mostly on narrow links.
 //!
 //! Trees and mode `classic` promise less. They have backpressure, and never deliver a burst twice, but they do not
-//! report losses. Members of release 0.1.4 take part in the relay route, but these promises need 0.1.6 on all members.
+//! report losses.
 //! A member that uses mode `classic` or runs memberlist gets separate copies, and can miss a broadcast without notice.
 //!
 //! # The contract

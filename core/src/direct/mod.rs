@@ -15,7 +15,7 @@
 //! If B had restarted, it would not know the session, and A could not tell which messages were delivered. A would then
 //! report all three messages as failed rather than risk a duplicate.
 //!
-//! Members that run memberlist or release 0.1.3 have no sessions. The node opens one stream per message to such a
+//! Members that run memberlist have no sessions. The node opens one stream per message to such a
 //! member, and waits for the member to close it before opening the next. This preserves the order, and stays within the
 //! member's limit on streams.
 //!

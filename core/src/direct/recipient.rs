@@ -27,7 +27,6 @@ use crate::membership::table::Record;
 use crate::streams::{Compression, Ending, Streams, type_of};
 use crate::time::Instant;
 use crate::wire::encoded;
-use crate::wire::envelope::Envelope;
 use crate::wire::message::UserHeader;
 use crate::wire::session::{Batch, BatchAck, Hello, SessionId, Welcome};
 use crate::wire::stream::{StreamError, StreamMessage, put_user_message};
@@ -47,10 +46,7 @@ const COMPRESSED_LEN_MIN: usize = 16 << 10;
 enum Dialect {
     /// The recipient is assumed to support sessions, until a handshake shows otherwise.
     Sessions,
-    /// The recipient accepts one message per stream, with Rumormill's header (the *envelope*). Releases up to 0.1.3 do
-    /// so.
-    Enveloped,
-    /// The recipient accepts one message per stream, without the envelope and on channel 0 only. memberlist does so.
+    /// The recipient accepts one message per stream, on channel 0 only. memberlist does so.
     Bare,
 }
 
@@ -255,19 +251,14 @@ impl Recipient {
 
     /// Encodes the oldest message for a recipient without sessions. Messages that it cannot accept fail first.
     fn encode_single(&mut self, cx: &mut Context, ledger: &mut Ledger) -> Option<Vec<u8>> {
-        // Before a restart, the recipient may have supported sessions or the envelope. Fail the messages that relied on
-        // that.
+        // Before a restart, the recipient may have supported sessions and channels. Fail the messages that relied on
+        // them.
         self.session = SessionId::default();
         self.queue.restart(cx, ledger);
-        if self.dialect == Dialect::Bare {
-            let needs_envelope = |message: &QueuedMessage| message.channel != Channel::BARE;
-            self.queue.fail_while(cx, ledger, MessageFailure::RecipientRestarted, &needs_envelope);
-        }
-        let QueuedMessage { channel, payload, .. } = self.queue.oldest()?;
-        let direct = Envelope::Direct { channel: *channel, payload };
-        let enveloped =
-            (self.dialect != Dialect::Bare).then(|| encoded(|bytes| direct.encode(bytes)));
-        Some(encoded(|bytes| put_user_message(bytes, enveloped.as_deref().unwrap_or(payload))))
+        let needs_envelope = |message: &QueuedMessage| message.channel != Channel::BARE;
+        self.queue.fail_while(cx, ledger, MessageFailure::RecipientRestarted, &needs_envelope);
+        let oldest = self.queue.oldest()?;
+        Some(encoded(|bytes| put_user_message(bytes, &oldest.payload)))
     }
 
     /// Handles the answer to the hello, or an acknowledgement. On an error the caller must end the stream.
@@ -282,7 +273,8 @@ impl Recipient {
         match (link.stage, message) {
             (LinkStage::Greeting, StreamMessage::Ack(ack)) => {
                 let Some(welcome) = Welcome::find(ack) else {
-                    self.dialect = Dialect::Enveloped;
+                    // The member has restarted as a program without sessions, and gossip has not told us yet.
+                    self.dialect = Dialect::Bare;
                     self.close_stream(cx, streams);
                     return Ok(());
                 };

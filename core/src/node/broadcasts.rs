@@ -66,7 +66,7 @@ impl Node {
     /// Returns the maximum payload size in bytes that [`broadcast`](Self::broadcast) currently accepts.
     ///
     /// With [`Config::quick`](crate::Config::quick), the maximum is 5 MiB. It drops to 256 KiB while any Rumormill
-    /// member does not relay broadcasts. A member does not relay if it runs an earlier release, is in mode `classic`,
+    /// member does not relay broadcasts. A member does not relay if it is in mode `classic`,
     /// or uses only a configured list of links.
     #[must_use]
     pub fn broadcast_len_max(&self) -> usize {

@@ -69,7 +69,7 @@ impl Node {
     /// }
     /// ```
     ///
-    /// Members that run memberlist or release 0.1.3 get one stream per message, one message at a time. They do not
+    /// Members that run memberlist get one stream per message, one message at a time. They do not
     /// learn the sender's name, and they send no acknowledgement. A message counts as delivered when such a member
     /// closes the stream, although the member may have rejected the message.
     ///
@@ -110,7 +110,7 @@ impl Node {
     ///
     /// A runtime uses this for backpressure while its application is behind. A paused node acknowledges no further
     /// messages, so the senders have to wait. If the pause lasts for [`stream_timeout`](crate::Config::stream_timeout),
-    /// their messages fail. Messages from members that run memberlist or release 0.1.3 cannot be paused.
+    /// their messages fail. Messages from members that run memberlist cannot be paused.
     pub const fn set_messages_paused(&mut self, is_paused: bool) {
         self.direct.set_paused(is_paused);
     }

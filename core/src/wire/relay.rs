@@ -37,8 +37,7 @@
 //! | 6 | request | a feed, and for each range: first serial, number of serials, first byte, end byte (4 each) |
 //! | 7, 8 | heartbeat, progress by way of a third member | the final recipient's key (4), and the body of flags 3 or 4 |
 //!
-//! Heartbeats and progress reports differ from pings and pongs by their length. Release 0.1.4 reads only their first four
-//! bytes, so it answers a heartbeat with a pong, by which the origin recognises it.
+//! Heartbeats and progress reports differ from pings and pongs by their length.
 
 use core::time::Duration;
 
@@ -277,7 +276,7 @@ impl Entry for AckEntry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Heartbeat<'a> {
     pub(crate) feed: u64,
-    /// The [hash](Self::recipient_of) of the recipient's name, or 0 from release 0.1.5. A member with another name may have
+    /// The [hash](Self::recipient_of) of the recipient's name, or 0 for any name. A member with another name may have
     /// taken over the recipient's address, and must not take over its losses.
     pub(crate) recipient: u16,
     /// The boot of the recipient that the origin lists. A later boot is owed other broadcasts, and ignores the heartbeat.
@@ -292,11 +291,6 @@ pub(crate) struct Heartbeat<'a> {
 }
 
 impl<'a> Heartbeat<'a> {
-    /// Returns the number that a member echoes if it takes a heartbeat of this feed for a ping.
-    pub(crate) const fn ping_number(feed: u64) -> u32 {
-        (feed >> 32) as u32
-    }
-
     /// Returns the value of [`recipient`](Self::recipient) for the member with this key. It is never 0.
     pub(crate) const fn recipient_of(key: u32) -> u16 {
         (key >> 16) as u16 | 1
@@ -438,7 +432,7 @@ pub(crate) struct MissingRange {
     pub(crate) end_byte: u32,
 }
 
-/// Limits for the answer to a request. They travel as a [`MissingRange`] without serials, which release 0.1.5 ignores.
+/// Limits for the answer to a request. They travel as a [`MissingRange`] without serials.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct AnswerLimits {
     /// Maximum size of the whole answer.
@@ -632,8 +626,8 @@ mod tests {
             wants_heartbeat: true,
             sender: b"a",
         };
-        let number = Heartbeat::ping_number(feed);
-        for (message, older, rest) in [
+        let number = (feed >> 32) as u32;
+        for (message, prefix, rest) in [
             (
                 RelayControl::Status(FeedStatus::Heartbeat(heartbeat)),
                 RelayControl::Ping(number),
@@ -646,7 +640,7 @@ mod tests {
             ),
         ] {
             let bytes = encoded(|bytes| message.encode_head(bytes));
-            assert_eq!(bytes, [&encoded(|bytes| older.encode_head(bytes))[..], rest].concat());
+            assert_eq!(bytes, [&encoded(|bytes| prefix.encode_head(bytes))[..], rest].concat());
             assert_eq!(UserMessage::decode(&bytes), Ok(UserMessage::Relay(message)));
         }
     }

@@ -13,7 +13,7 @@
 //! | 3 | [`BatchAck`] | session u64, next u64 | user message |
 //!
 //! The hello is embedded in a ping because every member answers pings. A member without sessions ignores the hello and
-//! sends an ordinary ack. The sender can thus distinguish an old member from a broken or rejected connection.
+//! sends an ordinary ack. The sender can thus distinguish such a member from a broken or rejected connection.
 //!
 //! Bytes after a hello, a welcome or an acknowledgement are reserved for future use, and ignored.
 

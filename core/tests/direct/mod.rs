@@ -2,7 +2,7 @@
 
 mod frames;
 mod limits;
-mod older_members;
+mod plain_members;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -148,7 +148,7 @@ fn one_of_two_anchors_of_a_region_resigns_after_a_partition() {
     }
 }
 
-/// Without coordinates a member advertises what those of release 0.1.2 do: links, but no relays.
+/// Without coordinates a member advertises links, but no relays.
 #[test]
 fn a_member_that_follows_links_without_relaying_keeps_the_cluster_on_trees() {
     let mut cast = elected(0, MS, |index, config| config.coordinates = index != 0);

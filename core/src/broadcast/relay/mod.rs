@@ -88,7 +88,7 @@ use crate::membership::table::Table;
 use crate::rng::{Rng, RngStream};
 use crate::time::Instant;
 use crate::wire::control::Entries;
-use crate::wire::relay::{AckEntry, Heartbeat, Piece, RelayControl, Ticket};
+use crate::wire::relay::{AckEntry, Piece, RelayControl, Ticket};
 use crate::wire::tags::Place;
 use archive::Archive;
 use audience::Audience;
@@ -360,9 +360,6 @@ impl RelayRoute {
     }
 
     fn on_pong(&mut self, cx: &Context, table: &Table, member: MemberId, number: u32) {
-        if number == Heartbeat::ping_number(self.backlog.feed()) {
-            return self.on_heartbeat_ignored(cx, table, member);
-        }
         let now = cx.now;
         let rtt = Duration::from_micros(self.ping_number(now).wrapping_sub(number).into());
         if rtt > RTT_MAX {

@@ -368,16 +368,4 @@ impl RelayRoute {
             self.send_heartbeat(cx, table, from, if is_gone { needed_from } else { 0 }, via);
         }
     }
-
-    /// Handles a plain pong in answer to a heartbeat. Its sender runs release 0.1.4, which reports no progress, and
-    /// learns from offers what it lacks.
-    pub(super) fn on_heartbeat_ignored(&mut self, cx: &Context, table: &Table, from: MemberId) {
-        self.audience.on_progress(from, u32::MAX, None);
-        self.history.mark_delivered(0..self.settled);
-        self.roll_call.on_report(from, u32::MAX);
-        self.advance_roll_call(cx, table);
-        if let Some(record) = table.get(from) {
-            self.send_offers(cx, record.addr.socket_addr());
-        }
-    }
 }

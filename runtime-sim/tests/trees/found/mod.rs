@@ -1,7 +1,7 @@
 //! Links that members find themselves: nobody lists any.
 //!
 //! Such members use trees only beside a member that follows links without relaying, as during an upgrade. So each
-//! cluster here has one member without coordinates, which advertises what release 0.1.2 does.
+//! cluster here has one member without coordinates, which advertises links but no relays.
 //!
 //! | file | says |
 //! |---|---|

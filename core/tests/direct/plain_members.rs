@@ -1,4 +1,4 @@
-//! Recipients without sessions: members of memberlist, and of release 0.1.3.
+//! Recipients without sessions, such as members of memberlist.
 
 use rumormill::StreamInput;
 use rumormill::wire::message::{Ack, Message};
@@ -58,8 +58,15 @@ fn a_message_to_a_plain_member_is_never_written_twice() {
 }
 
 #[test]
-fn a_member_that_answers_the_hello_like_any_ping_gets_one_envelope_on_each_stream() {
+fn a_member_that_answers_the_hello_like_any_ping_gets_only_bare_messages() {
     let mut script = Script::sending(0..2);
+    for number in 0..2 {
+        script
+            .node
+            .send_reliable(rumormill::Instant::ZERO, &name(1), Channel::BARE, &numbered(number))
+            .unwrap();
+    }
+    script.wait(10 * MS);
     // A member at its limit of streams hangs up, which must not pass for a lack of sessions.
     let (stream, hello) = script.connect();
     script.input(stream, StreamInput::Closed).unwrap();
@@ -70,13 +77,17 @@ fn a_member_that_answers_the_hello_like_any_ping_gets_one_envelope_on_each_strea
     for number in 0..2 {
         let (stream, request) = script.connect();
         let mut expected = Vec::new();
-        put_user_message(&mut expected, &[&b"RM\x11\0\0\x07"[..], &numbered(number)].concat())
-            .unwrap();
+        put_user_message(&mut expected, &numbered(number)).unwrap();
         assert_eq!(request, expected);
         assert!(script.dialled.is_empty(), "the next stream waits for the end of this one");
         script.input(stream, StreamInput::Closed).unwrap();
     }
     assert_eq!(script.node.stats().messages_acknowledged, 2);
+    assert_eq!(
+        script.node.stats().messages_failed,
+        2,
+        "the messages on another channel are reported"
+    );
 }
 
 #[test]
