@@ -9,7 +9,7 @@
 //! while it has writes that were not broadcast.
 //!
 //! A status has two forms. A *full status* contains the whole vector, and its receiver fetches missing writes at once.
-//! Nodes send it when they meet or leave, and to older releases. Otherwise they send a *summary*, which is shorter and
+//! Nodes send it when they meet or leave, and to silent members. Otherwise they send a *summary*, which is shorter and
 //! lets the receiver wait for broadcasts that are still in flight.
 //!
 //! Members whose vectors agree also compare digests of their entries now and then, and repair any difference. This
@@ -99,10 +99,10 @@ struct Peer {
     status_at: u64,
     /// Time at which an unanswered status request is repeated over a stream.
     retry_at: Option<u64>,
-    /// True if the member's last message showed that it understands summaries and ack requests.
-    reads_summaries: bool,
-    /// True if the member's last full status showed that it runs release 0.1.6 or later, which checks itself.
-    reads_checks: bool,
+    /// True if the member has sent a status or a summary since we met it, and since our last request timed out.
+    ///
+    /// A member that does not list this node ignores summaries and ack requests, so a silent member gets full statuses.
+    is_responsive: bool,
     /// Random position in the order in which members get this node's status.
     rank: u64,
     ack_requests: AckRequests,
@@ -122,6 +122,7 @@ impl Peer {
     fn on_status(&mut self, now: Now, wall_ms: u64, is_reply: bool) {
         self.ahead_ms = wall_ms.cast_signed().wrapping_sub(now.wall_ms.cast_signed());
         self.has_clock = true;
+        self.is_responsive = true;
         self.status_at = now.steady_ms;
         self.retry_at.take_if(|_| is_reply);
     }
@@ -238,8 +239,7 @@ impl Replica {
                 let peer = self.departed.remove(name).map(|(peer, _)| peer).unwrap_or_default();
                 Peer {
                     rank: self.draw(),
-                    reads_checks: false,
-                    reads_summaries: false,
+                    is_responsive: false,
                     role: None,
                     is_inherited: false,
                     ..peer
@@ -306,8 +306,7 @@ impl Replica {
         if self.has_lowest_name() {
             self.store.delete_ephemeral();
         }
-        let is_older = |peer: &Peer| peer.role.is_some() && !peer.reads_checks;
-        self.is_busy = self.store.collect(self.peers.values().any(is_older));
+        self.is_busy = self.store.collect();
         self.expire_transfers(now);
         self.continue_checks();
         self.check_repair_deadline(now);
@@ -357,9 +356,9 @@ impl Replica {
         for (_, name) in silent.into_iter().take(SILENT_RETRIES_MAX) {
             let Some(peer) = self.peers.get_mut(&name) else { continue };
             peer.retry_at = None;
-            // The member may have restarted with an older release, so it gets summaries again only after it has
+            // The member may have restarted and forgotten us, so it gets summaries again only after it has
             // replied.
-            if core::mem::take(&mut peer.reads_summaries) {
+            if core::mem::take(&mut peer.is_responsive) {
                 self.send_summary(now, &name, SummaryKind::Recent);
             } else {
                 self.request_status(now, &name);
@@ -412,12 +411,12 @@ impl Replica {
         }
     }
 
-    /// Sends the status in the shortest form that the member understands. Returns the message's length in bytes.
+    /// Sends the status in the shortest form that the member will answer. Returns the message's length in bytes.
     fn send_status(&mut self, now: Now, to: &[u8]) -> usize {
         // Only a full status carries the roles that a handoff needs.
-        let is_known = |peer: &Peer| peer.reads_summaries && peer.role.is_some();
+        let is_known = |peer: &Peer| peer.is_responsive && peer.role.is_some();
         let is_leaving = self.own_role() == HandoffRole::Leaving;
-        if !is_leaving && !self.needs_held_vector(to) && self.peers.get(to).is_some_and(is_known) {
+        if !is_leaving && self.peers.get(to).is_some_and(is_known) {
             return self.send_summary(now, to, SummaryKind::Recent);
         }
         let have = self.status(now);
@@ -434,19 +433,8 @@ impl Replica {
         self.queue_status(now, to, &ReplicaStatus { wants_reply: true, ..have });
     }
 
-    /// Returns whether a member of an older release has appeared after a retirement. It cannot read a short vector.
-    fn needs_held_vector(&self, member: &[u8]) -> bool {
-        !self.store.origins.ledger.is_empty()
-            && self.peers.get(member).is_some_and(Peer::lacks_ledger)
-    }
-
     fn queue_status(&mut self, now: Now, to: &[u8], have: &ReplicaStatus) {
-        let held = self.needs_held_vector(to).then(|| ReplicaStatus {
-            ledger: 0,
-            vector: self.store.origins.held_vector(),
-            ..*have
-        });
-        let message = wire::encode_status(&self.store.own().name, held.as_ref().unwrap_or(have));
+        let message = wire::encode_status(&self.store.own().name, have);
         if have.wants_reply {
             self.send_request_for_status(now, to, message);
         } else {
@@ -592,12 +580,7 @@ impl Replica {
         message: wire::DirectMessage,
     ) -> Result<(), WireError> {
         match message {
-            wire::DirectMessage::Status { status, reads_summaries, reads_checks } => {
-                if let Some(peer) = self.peers.get_mut(from) {
-                    (peer.reads_summaries, peer.reads_checks) = (reads_summaries, reads_checks);
-                }
-                self.on_status(now, from, &status);
-            }
+            wire::DirectMessage::Status(status) => self.on_status(now, from, &status),
             wire::DirectMessage::Summary(summary) => self.on_summary(now, from, &summary),
             wire::DirectMessage::AckRequest { write } => self.on_ack_request(from, write),
             wire::DirectMessage::Ack { write } => self.on_ack(from, write),

@@ -108,8 +108,6 @@ impl Origins {
     pub(crate) const OWN: OriginIndex = OriginIndex(0);
     /// Maximum number of origins with a state. Writes of further origins are refused.
     pub(crate) const MAX: usize = 1 << 17;
-    /// Maximum number of origins in releases up to 0.1.4.
-    pub(crate) const FORMER_MAX: usize = 1 << 16;
 
     pub(crate) fn new(own: Origin) -> Self {
         let mut origins = Self {

@@ -36,17 +36,14 @@
 //! never panics, whatever the input, and never allocates memory on the basis of a count.
 //!
 //! Once writers are retired, a status, a summary, a batch request and a floor have one more entry. Its id is
-//! `LEDGER_ID`, and its number is the checksum of the [ledger](crate::ledger). An older release takes that entry for
-//! writes that it lacks, so it fetches and compares its keys, as it must.
+//! `LEDGER_ID`, and its number is the checksum of the [ledger](crate::ledger).
 //!
 //! The receiver of a batch echoes the vector `sent` without reading it, so the sender uses that vector as a bookmark.
 //! Nothing echoes the last batch. There, and on disk, `sent` carries the two times of the floor under the ids
-//! `DELETED_UNTIL_ID` and `EXPIRED_UNTIL_ID`. Releases up to 0.1.5 ignore those entries.
+//! `DELETED_UNTIL_ID` and `EXPIRED_UNTIL_ID`.
 //!
-//! Releases up to 0.1.3 understand neither summaries nor acks. A node sends those messages only to members whose status
-//! has the flag `READS_SUMMARIES`. The older releases ignore that flag and never set it. Likewise, releases up to
-//! 0.1.4 ignore the flags that encode a [`HandoffRole`], and releases up to 0.1.5 ignore `READS_CHECKS`, which
-//! announces the last four messages.
+//! Every status has the flags `READS_SUMMARIES`, `ANNOUNCES_LEAVING` and `READS_CHECKS`. This release does not read them,
+//! but release 0.1.6 would treat a member without these flags as one of a much earlier release.
 
 mod decode;
 mod encode;

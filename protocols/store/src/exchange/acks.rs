@@ -45,13 +45,13 @@ impl Replica {
     fn request_ack(&mut self, now: Now, to: &[u8], number: u64) {
         let is_leaving = self.own_role() == HandoffRole::Leaving;
         let Some(peer) = self.peers.get_mut(to) else { return };
-        if !peer.reads_summaries && is_leaving {
+        if !peer.is_responsive && is_leaving {
             // The reply can make the member an heir, so the request must show all of our writes.
             self.request_status(now, to);
             return;
         }
-        if !peer.reads_summaries {
-            // An older release needs a status request. We omit our version vector, which would make it start a fetch.
+        if !peer.is_responsive {
+            // A silent member needs a status request. We omit our version vector, which would make it start a fetch.
             let question = ReplicaStatus {
                 wall_ms: now.wall_ms,
                 ledger: self.store.origins.ledger.checksum(),

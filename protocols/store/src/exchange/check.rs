@@ -77,7 +77,7 @@ impl Replica {
     /// Starts a check if one is due. The member's summary has just shown that its vector equals ours.
     pub(super) fn on_equal_vectors(&mut self, now: Now, member: &[u8]) {
         let Some(due_at) = self.checks.due_at else { return self.schedule_check(now, 1) };
-        let Some(peer) = self.peers.get(member).filter(|peer| peer.reads_checks) else { return };
+        let Some(peer) = self.peers.get(member).filter(|peer| peer.role.is_some()) else { return };
         if now.steady_ms < due_at || self.checks.is_busy() || !self.can_check() {
             return;
         }

@@ -103,8 +103,7 @@ impl Replica {
         let has_all =
             status.ledger == ledger.checksum() && self.handoff.target.iter().all(has_write);
         match status.role {
-            // We have to assume that a member of an older release stays.
-            HandoffRole::Heir | HandoffRole::Unannounced if has_all => {
+            HandoffRole::Heir if has_all => {
                 self.handoff.heirs.insert(from.into());
             }
             HandoffRole::Leaving => {

@@ -7,24 +7,16 @@
 
 use std::collections::BTreeMap;
 
-use super::{Peer, Replica};
+use super::Replica;
 use crate::ledger::Ledger;
 use crate::origin::Origins;
 use crate::store::Now;
 use crate::vector::VersionVector;
-use crate::wire::HandoffRole;
 
 /// Minimum time between two retirements, and minimum age of a retired writer's last write, in milliseconds.
 const RETIRE_AFTER_MS: u64 = 60_000;
 /// Minimum number of writers in a retirement. Fewer entries cost less than the fetch that every member must make.
 const RETIRED_MIN: usize = 32;
-
-impl Peer {
-    /// Returns whether the member runs release 0.1.4 or earlier, which announces no role and has no ledger.
-    pub(super) fn lacks_ledger(&self) -> bool {
-        self.role == Some(HandoffRole::Unannounced)
-    }
-}
 
 impl Replica {
     /// Retires the departed writers, if that is due and is this node's task.
@@ -33,10 +25,8 @@ impl Replica {
             return;
         }
         self.next_retirement_at = now.steady_ms + RETIRE_AFTER_MS;
-        let can_all_retire =
-            self.peers.values().all(|peer| peer.role.is_some() && !peer.lacks_ledger())
-                && !self.departed.values().any(|(peer, _)| peer.lacks_ledger());
-        if !can_all_retire || !self.has_lowest_name() || self.is_loading() {
+        let have_all_answered = self.peers.values().all(|peer| peer.role.is_some());
+        if !have_all_answered || !self.has_lowest_name() || self.is_loading() {
             return;
         }
         let departed = self.departed_writers(now);
@@ -74,11 +64,7 @@ impl Replica {
 
     /// Makes local writes fail while a member that does not know this writer yet has no room for it.
     pub(super) fn check_writer_limit(&mut self) {
-        let writers = self.store.origins.len();
-        let refuses = |peer: &Peer| {
-            peer.acknowledged == 0 && (peer.lacks_ledger() || writers >= Origins::MAX)
-        };
-        self.store.has_too_many_writers =
-            writers >= Origins::FORMER_MAX && self.peers.values().any(refuses);
+        self.store.has_too_many_writers = self.store.origins.len() >= Origins::MAX
+            && self.peers.values().any(|peer| peer.acknowledged == 0);
     }
 }

@@ -160,7 +160,6 @@ impl Replica {
 
     pub(super) fn on_summary(&mut self, now: Now, from: &[u8], summary: &Summary) {
         let Some(peer) = self.peers.get_mut(from) else { return };
-        peer.reads_summaries = true;
         peer.ledger = summary.ledger;
         peer.on_status(now, summary.wall_ms, matches!(summary.kind, SummaryKind::Reply { .. }));
         let own = self.store.origins.short_vector();

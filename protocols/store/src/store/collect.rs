@@ -8,14 +8,12 @@
 //! vector below A's floor. C may then hold keys whose tombstones are gone, and finds those keys by fetching the list of
 //! the writes that A still holds (see [`crate::batch`]). Only a write that A has never received can outlive its delete.
 
-use super::{FullPolicy, Store};
+use super::Store;
 use crate::log::RowId;
 use crate::state::collector::{Queue, Tombstone};
 
 /// Default length of the longest partition after which a delete still wins over an older write: one day.
 pub const TOMBSTONE_TIME_MS: u64 = 24 * 3_600_000;
-/// Time for which release 0.1.5 keeps a tombstone, in milliseconds.
-const FORMER_TIME_MS: u64 = 60_000;
 /// Maximum number of tombstones that one call drops: about a millisecond's work.
 const DROPPED_MAX: usize = 1_000;
 /// Maximum number of tombstones whose gap one call checks again. Every tick repeats this work while a gap is open.
@@ -77,12 +75,12 @@ impl Store {
     }
 
     /// Drops a limited number of tombstones that are too old or too many. Returns whether there may be more.
-    pub(crate) fn collect(&mut self, has_older_member: bool) -> bool {
+    pub(crate) fn collect(&mut self) -> bool {
         let steady_ms = self.now.steady_ms;
         self.collector.started_at.get_or_insert(steady_ms);
         self.revisit_gaps();
+        let kept_ms = self.kept_ms();
         for _ in 0..DROPPED_MAX {
-            let kept_ms = self.kept_ms(has_older_member);
             let first = |queue| self.collector.first(queue, steady_ms);
             let mut oldest = [Queue::Expired, Queue::Deleted].into_iter().filter_map(first);
             // A clock that was ahead leaves timestamps in the future. Such a tombstone overrules writes that have not
@@ -104,14 +102,8 @@ impl Store {
     }
 
     /// Returns the time for which a tombstone is kept, in milliseconds.
-    fn kept_ms(&self, has_older_member: bool) -> u64 {
-        let kept_ms = self.collector.time_ms.saturating_add(self.collector.time_ms / 8);
-        // Releases up to 0.1.5 count tombstones against the store's limit, so ours could fill such a member when it
-        // loads. A cache of those releases has room for them.
-        let could_fill_member = has_older_member
-            && self.limits.when_full == FullPolicy::Refuse
-            && self.table.bytes() > self.limits.bytes_max / 4 * 3;
-        if could_fill_member { kept_ms.min(FORMER_TIME_MS) } else { kept_ms }
+    const fn kept_ms(&self) -> u64 {
+        self.collector.time_ms.saturating_add(self.collector.time_ms / 8)
     }
 
     /// Drops a limited number of tombstones while they exceed their budget. Returns whether there may be more.

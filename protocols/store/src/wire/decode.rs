@@ -4,11 +4,11 @@ use bytes::{Buf as _, Bytes};
 use thiserror::Error;
 
 use super::format::{
-    ACCEPTS_HANDOFF, ACK, ACK_REQUEST, ANNOUNCES_LEAVING, BATCH, BATCH_REQUEST, CHECK_REQUEST,
-    COMPLETE_SUMMARY, CURRENT_WRITES, CURRENT_WRITES_REQUEST, DELETED_UNTIL_ID, DIGESTS,
-    EXPIRED_UNTIL_ID, FORMAT, HAS_BYTES, HAS_DEL, HAS_SET, HAS_SLOTS, IS_EPHEMERAL, IS_LEAVING,
-    IS_REPLY, LEDGER_ID, LEDGER_PAGE, LEDGER_REQUEST, NEWS, READS_CHECKS, READS_SUMMARIES,
-    RECENT_SUMMARY, REPAIR_PAGE, REPAIR_REQUEST, REPLY_SUMMARY, STATUS, SUMMARY, WANTS_REPLY,
+    ACCEPTS_HANDOFF, ACK, ACK_REQUEST, BATCH, BATCH_REQUEST, CHECK_REQUEST, COMPLETE_SUMMARY,
+    CURRENT_WRITES, CURRENT_WRITES_REQUEST, DELETED_UNTIL_ID, DIGESTS, EXPIRED_UNTIL_ID, FORMAT,
+    HAS_BYTES, HAS_DEL, HAS_SET, HAS_SLOTS, IS_EPHEMERAL, IS_LEAVING, IS_REPLY, LEDGER_ID,
+    LEDGER_PAGE, LEDGER_REQUEST, NEWS, RECENT_SUMMARY, REPAIR_PAGE, REPAIR_REQUEST, REPLY_SUMMARY,
+    STATUS, SUMMARY, WANTS_REPLY,
 };
 use super::message::{
     Batch, BatchRequest, BucketSet, CheckRequest, CurrentWrites, Digests, DirectMessage,
@@ -84,7 +84,6 @@ pub(crate) fn first_origin(batch: &Bytes) -> Result<Origin, WireError> {
 impl HandoffRole {
     const fn from_flags(flags: u8) -> Self {
         match flags {
-            _ if flags & ANNOUNCES_LEAVING == 0 => Self::Unannounced,
             _ if flags & IS_LEAVING != 0 => Self::Leaving,
             _ if flags & ACCEPTS_HANDOFF != 0 => Self::Heir,
             _ => Self::Staying,
@@ -320,11 +319,7 @@ impl MessageReader {
             out_of_order,
             vector,
         };
-        Ok(DirectMessage::Status {
-            status,
-            reads_summaries: flags & READS_SUMMARIES != 0,
-            reads_checks: flags & READS_CHECKS != 0,
-        })
+        Ok(DirectMessage::Status(status))
     }
 
     fn digests(&mut self) -> Result<Digests, WireError> {

@@ -158,7 +158,6 @@ fn start_message(kind: u8, from: &[u8]) -> Vec<u8> {
 impl HandoffRole {
     const fn to_flags(self) -> u8 {
         match self {
-            Self::Unannounced => 0,
             Self::Staying => ANNOUNCES_LEAVING,
             Self::Leaving => ANNOUNCES_LEAVING | IS_LEAVING,
             Self::Heir => ANNOUNCES_LEAVING | ACCEPTS_HANDOFF,

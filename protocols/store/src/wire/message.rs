@@ -23,7 +23,7 @@ pub(crate) enum Message {
 /// Message for a single member.
 #[derive(Debug)]
 pub(crate) enum DirectMessage {
-    Status { status: ReplicaStatus, reads_summaries: bool, reads_checks: bool },
+    Status(ReplicaStatus),
     Summary(Summary),
     AckRequest { write: (OriginId, u64) },
     Ack { write: (OriginId, u64) },
@@ -66,8 +66,6 @@ pub(crate) struct LedgerPage {
 /// The part that the sender of a status can play when a node leaves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum HandoffRole {
-    /// The sender runs release 0.1.4 or earlier, and does not say whether it is leaving.
-    Unannounced,
     #[default]
     Staying,
     Leaving,

@@ -117,9 +117,6 @@ pub(crate) fn live(seed: u64, mut act: impl FnMut(&mut SeededRng, &mut World, us
     if !seed.is_multiple_of(4) {
         world.expect_broadcasts();
     }
-    if seed % 4 == 1 {
-        world.is_old = |node| node % 2 == 1;
-    }
     let pause = [4, 40, 400][usize::try_from(rng.below(3)).unwrap()];
     for _ in 0..2_000 {
         let node = usize::try_from(rng.below(world.nodes.len() as u64)).unwrap();
@@ -135,7 +132,6 @@ pub(crate) fn live(seed: u64, mut act: impl FnMut(&mut SeededRng, &mut World, us
         world.run(rng.below(pause));
     }
     heal(&mut world, seed);
-    assert_eq!(world.unreadable, 0, "seed {seed}");
     world
 }
 

@@ -292,15 +292,14 @@ fn meetings_fetches_and_further_retirements_do_not_repeat_the_history() {
 }
 
 #[test]
-fn an_older_member_prevents_retirement_and_a_write_that_it_would_refuse_fails() {
+fn a_write_fails_while_a_member_has_no_room_for_its_writer() {
+    const WRITERS_MAX: usize = 131_072;
     let mut world = forgetful_world(3, 2);
-    world.is_old = |node| node == 1;
-    (0..40).for_each(|_| drop(visit(&mut world, 0, "key")));
-    world.run(3 * MINUTE);
-    assert_eq!(world.store(0).retired_writers(), 0);
-    (0..65_500).for_each(|_| drop(visit(&mut world, 0, "key")));
+    world.run(2_000);
+    (1..WRITERS_MAX).for_each(|_| drop(visit(&mut world, 0, "key")));
     assert!(world.add(0, "sum", 1).is_err() && world.store(0).has_too_many_writers());
-    world.is_old = |_| false;
+    world.nodes[1].is_up = false;
+    world.meet();
     world.run(2_000);
     assert_eq!(world.add(0, "sum", 1), Ok(1));
 }

@@ -220,20 +220,6 @@ fn a_full_member_makes_room_by_deletes_whose_tombstones_are_gone() {
 }
 
 #[test]
-fn tombstones_do_not_fill_a_member_of_an_older_release() {
-    for has_older_member in [false, true] {
-        let mut world = World::new(10, 2);
-        world.is_old = if has_older_member { |node| node == 1 } else { |_| false };
-        with_limits(&mut world, Limits { bytes_max: 800_000, when_full: FullPolicy::Refuse });
-        set_and_delete(&mut world, 0, 0..1_000);
-        (0..780).for_each(|key| _ = world.set(0, &key.to_string(), &"v".repeat(900)));
-        world.run(70_000);
-        // An older release counts all of these bytes against its limit.
-        assert_eq!(world.store(0).bytes() < 800_000, has_older_member);
-    }
-}
-
-#[test]
 fn an_eviction_of_later_increments_keeps_an_earlier_delete() {
     let mut world = World::new(11, 2);
     world.partition(&[0, 1]);

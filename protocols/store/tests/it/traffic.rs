@@ -116,23 +116,15 @@ fn an_ack_request_is_answered_once_when_the_write_arrives() {
 }
 
 #[test]
-fn a_member_that_restarts_with_an_older_release_gets_full_statuses_again() {
-    let mut world = cluster(5, 3);
-    write(&mut world, 0, "key", 1);
-    world.run(3_000);
-    // The others notice neither the restart nor the first status of the old release.
-    world.lose_memory(2);
-    world.meet();
-    while world.nodes[2].replica.poll().is_some() {}
-    world.is_old = |node| node == 2;
-    world.run(10_000);
-    let unreadable = world.unreadable;
-    world.bytes_by_type.clear();
-    world.set(1, "later", "v");
-    assert!(world.run_until_equal(5_000).is_some());
-    world.run(10_000);
-    assert!(world.bytes_by_type.contains_key(&STATUS));
-    assert_eq!(world.unreadable, unreadable);
+fn every_status_has_the_flags_that_release_0_1_6_reads() {
+    const CAPABILITIES: u8 = 0b100_1100;
+    let mut world = cluster(5, 2);
+    let now = world.now(0);
+    world.nodes[0].replica.request_statuses(now);
+    let status = world.nodes[0].replica.poll().unwrap().message;
+    // The flags follow the format, the type, and the sender's name with its length.
+    let flags = status[3 + usize::from(status[2])];
+    assert_eq!((status[1], flags & CAPABILITIES), (STATUS, CAPABILITIES));
 }
 
 #[test]

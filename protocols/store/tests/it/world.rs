@@ -18,7 +18,6 @@ pub(crate) const DATAGRAM_LEN: usize = 1_300;
 pub(crate) const NEWS: u8 = 1;
 pub(crate) const STATUS: u8 = 2;
 pub(crate) const BATCH: u8 = 4;
-pub(crate) const SUMMARY: u8 = 7;
 
 /// Numbers that follow from a seed.
 #[derive(Clone, Debug)]
@@ -83,10 +82,6 @@ pub(crate) struct World {
     busy_until: BTreeMap<usize, u64>,
     /// Whether the nodes report their broadcasts to their replicas, as the driver does.
     reports_broadcasts: bool,
-    /// Whether a node behaves like release 0.1.3, which does not read summaries.
-    pub(crate) is_old: fn(usize) -> bool,
-    /// Number of messages that were dropped because an old node does not know their type.
-    pub(crate) unreadable: usize,
     /// Bytes sent, by the type of the message.
     pub(crate) bytes_by_type: BTreeMap<u8, usize>,
     /// What is under way, by the time when it arrives.
@@ -122,8 +117,6 @@ impl World {
             bandwidth: None,
             busy_until: BTreeMap::new(),
             reports_broadcasts: false,
-            is_old: |_| false,
-            unreadable: 0,
             bytes_by_type: BTreeMap::new(),
             mail: BTreeMap::new(),
             letters: 0,
@@ -289,11 +282,6 @@ impl World {
     }
 
     fn post(&mut self, from: usize, to: usize, message: Bytes, by_stream: bool) {
-        if message[1] >= SUMMARY && ((self.is_old)(from) || (self.is_old)(to)) {
-            self.unreadable += 1;
-            return;
-        }
-        let message = self.as_between(from, to, message);
         self.bytes_sent += message.len();
         *self.bytes_by_type.entry(message[1]).or_default() += message.len();
         if self.keep_mail {
@@ -313,19 +301,6 @@ impl World {
             }
             self.mail.insert((at, self.letters), (from, to, message, by_stream));
         }
-    }
-
-    /// Removes the flag that announces summaries from a status, if either node is old: an old node neither sets nor
-    /// reads the flag.
-    fn as_between(&self, from: usize, to: usize, message: Bytes) -> Bytes {
-        if !(self.is_old)(from) && !(self.is_old)(to) {
-            return message;
-        }
-        let mut message = message.to_vec();
-        if message[1] == STATUS {
-            message[3 + name(from).len()] &= 0b11;
-        }
-        message.into()
     }
 
     /// Lets time pass.
