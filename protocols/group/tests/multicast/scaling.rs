@@ -260,11 +260,11 @@ fn the_last_voter_waits_for_a_member_behind_a_short_partition() {
 }
 
 #[test]
-fn a_group_keeps_its_seats_while_a_voter_of_an_older_release_could_not_refill_them() {
-    for (old, order) in (0..3).flat_map(|old| TOTAL.map(|order| (old, order))) {
+fn a_group_keeps_its_seats_while_a_voter_answers_no_poll() {
+    for (silent, order) in (0..3).flat_map(|silent| TOTAL.map(|order| (silent, order))) {
         let mut world = found(1, order, 3);
-        world.old_release.insert(old);
-        let leaver = (old + 1) % 3;
+        world.deaf_to_leaves.insert(silent);
+        let leaver = (silent + 1) % 3;
         world.leave(leaver);
         world.run(11 * SECOND);
         assert_eq!(world.leave_status(leaver), Some(LeaveStatus::Stalled));

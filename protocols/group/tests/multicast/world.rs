@@ -68,16 +68,16 @@ pub(crate) struct World {
     agreed: Vec<Id>,
     pub(crate) rng: ChaCha8Rng,
     pub(crate) weather: Weather,
-    /// Processes that discard the messages which release 0.1.5 does not know.
-    pub(crate) old_release: BTreeSet<usize>,
+    /// Processes that discard the messages about leaves, and so answer no poll.
+    pub(crate) deaf_to_leaves: BTreeSet<usize>,
     /// Processes that keep running after their leave is complete.
     pub(crate) lingering: BTreeSet<usize>,
     /// All broadcasts so far, with their senders.
     broadcasts: Vec<(Peer, Bytes)>,
 }
 
-/// Returns whether these bytes are a message of the total order whose kind was added after release 0.1.5.
-fn is_unknown_to_old_release(bytes: &[u8]) -> bool {
+/// Returns whether these bytes are a member's report or a leader's handover in a total order.
+fn is_about_leaving(bytes: &[u8]) -> bool {
     let [_, 6, rest @ ..] = bytes else { return false };
     let mut reader = Reader::new(rest);
     for _ in 0..reader.u64("peers").unwrap() {
@@ -94,7 +94,7 @@ impl World {
             order,
             seed,
             expect: size,
-            old_release: BTreeSet::new(),
+            deaf_to_leaves: BTreeSet::new(),
             lingering: BTreeSet::new(),
             broadcasts: Vec::new(),
             now: Instant::ZERO,
@@ -281,7 +281,7 @@ impl World {
             WorldEvent::Message { from, to, bytes } => {
                 let (sender, process) = (Self::process(&from), Self::process(&to));
                 if self.peer(process) != to
-                    || (self.old_release.contains(&process) && is_unknown_to_old_release(&bytes))
+                    || (self.deaf_to_leaves.contains(&process) && is_about_leaving(&bytes))
                     || self.processes[sender].side != self.processes[process].side
                 {
                     return;

@@ -3,8 +3,7 @@
 //! Suppose that A, B and C hold the *seats*, which makes them the voters. A leads, and C leaves:
 //!
 //! 1. C polls the voters with a [`MemberReport`], which tells them that C is leaving.
-//! 2. A polls the voters too. B's answer shows that B is running, and that B's release can refill a seat later.
-//!    Members of release 0.1.5 never answer, so a group with such a voter keeps its number of seats.
+//! 2. A polls the voters too. B's answer shows that B is running. Without that answer, the group keeps its seats.
 //! 3. A writes a view with the seats A and B into the log.
 //! 4. Once A and B have delivered everything up to that view, they need nothing from C, and their answers *release* C.
 //!

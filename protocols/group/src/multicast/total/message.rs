@@ -22,7 +22,6 @@ pub(super) enum OrderMessage {
     Append(Append),
     AppendResponse(AppendResponse),
     StampReport(StampReport),
-    /// Releases up to 0.1.5 discard this message and the next one as malformed.
     MemberReport(MemberReport),
     /// The leader of `epoch` has resigned. The voters are free to vote, and `successor` should stand at once.
     HandOver {

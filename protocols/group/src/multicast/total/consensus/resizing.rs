@@ -63,8 +63,8 @@ impl Consensus {
         };
         let others = seats.iter().filter(|peer| **peer != self.own);
         let (lost, running): (Vec<_>, Vec<_>) = others.partition(is_lost);
-        // A voter without a report has either just crashed, or runs a release that would never refill the seat. A report
-        // from before the leave proves nothing, because a crash is a common reason for the leave of other members.
+        // A voter without a report may have just crashed. A report from before the leave proves nothing, because a
+        // crash is a common reason for the leave of other members.
         let is_running =
             |peer: &&Peer| has_report(peer) && self.departures.has_outlived_last_leave(peer);
         if !running.iter().all(is_running) || running.len() < seats.len() / 2 {
