@@ -274,10 +274,6 @@ impl Cluster {
     /// The member keeps the map for as long as it runs, and each call with the name returns the same map. The number of
     /// maps has no limit, but each one exchanges two small datagrams a second when idle.
     ///
-    /// Members of release 0.1.3 discover maps only through tags. So this member publishes a tag for each map, as far as
-    /// its other tags leave room. Maps that a 0.1.3 member has opened come first, and a warning is logged if the tag of
-    /// such a map does not fit.
-    ///
     /// # Errors
     ///
     /// If the name is longer than 59 bytes, or the member has left: see
@@ -439,7 +435,7 @@ impl Cluster {
 
     /// Prepares to [leave](Self::leave): waits until a member that stays has all values of this member's maps.
     ///
-    /// Members that are leaving too do not count, except those of release 0.1.4 and earlier, which do not announce it.
+    /// Members that are leaving too do not count.
     /// From this call on, the maps reject writes. The member keeps running, so after an error you can call this method
     /// again or save snapshots.
     ///

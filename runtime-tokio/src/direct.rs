@@ -43,7 +43,7 @@ impl Cluster {
     /// subscriber applies backpressure to the senders. But a subscriber that reads nothing for an eighth of
     /// [`stream_timeout`](rumormill::Config::stream_timeout) stops applying backpressure, and loses its oldest events
     /// at [the limit](crate::EVENTS_MAX). See [`Node::send_reliable`] for the guarantees when the recipient runs
-    /// memberlist or release 0.1.3.
+    /// memberlist.
     ///
     /// [`EventKind::Message`]: rumormill::EventKind::Message
     /// [`EventKind::MessageFailed`]: rumormill::EventKind::MessageFailed

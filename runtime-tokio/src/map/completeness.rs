@@ -63,7 +63,7 @@ impl Completeness {
 
     pub(super) fn on_holders(&mut self, holders: &Holders) {
         self.has_met_holder |= !holders.is_empty();
-        if let Some(&oldest) = holders.values().flatten().min()
+        if let Some(&oldest) = holders.values().min()
             && oldest < self.oldest_generation
         {
             self.oldest_generation = oldest;

@@ -36,11 +36,8 @@ pub enum MapError {
     Owned,
     /// Another member has no room for one more writer, and would refuse the write. Each start of a member is a writer.
     ///
-    /// Members of release 0.1.4 accept 65 536 writers in the life of a map. Later releases accept 131 072 writers that
-    /// are recent or still have an entry in the map.
-    #[error(
-        "the map has too many writers: upgrade all members, or remove the keys of departed members"
-    )]
+    /// A member accepts 131 072 writers that are recent or still have an entry in the map.
+    #[error("the map has too many writers: remove the keys of departed members")]
     TooManyWriters,
 }
 

@@ -149,7 +149,7 @@ impl Map {
     /// entries do not return with it.
     ///
     /// Members delete the entries of an owner that has been dead for an hour, or for a minute if the map is three
-    /// quarters full. Members of release 0.1.3 always delete them after a minute. An owner that was only partitioned
+    /// quarters full. An owner that was only partitioned
     /// rewrites its entries as soon as it learns of the deletion, so they are missing only briefly. After a partition
     /// that outlasts the tombstones, it may also rewrite an entry that another member has replaced and removed meanwhile.
     ///

@@ -22,7 +22,6 @@ use crate::environment::entropy;
 use crate::figures::Figures;
 use crate::shared::Shared;
 use crate::shared::machines::{MachineKind, MachineTask};
-use crate::shared::tags::MapTag;
 use crate::sync::lock;
 
 /// Handle of all maps of a member.
@@ -118,10 +117,6 @@ impl MachineTask for Registry {
         let state = lock(&self.state);
         state.services.values().for_each(|service| service.read().replication.add_figures(figures));
     }
-
-    fn take_map_tags(&self) -> Option<Vec<MapTag>> {
-        lock(&self.state).discovery.take_tags()
-    }
 }
 
 impl Maps {
@@ -192,7 +187,7 @@ impl Maps {
             let service = MapService::new(replication);
             state.services.insert(name.to_owned(), Arc::clone(&service));
             drop(state);
-            member.machines.read_map_tags();
+            member.machines.on_map_opened();
             Ok(service)
         })
     }

@@ -3,7 +3,7 @@
 //! The data lives in a `Store`. New writes are broadcast to all members. Anti-entropy repairs whatever the broadcasts
 //! miss, through direct messages between the map's *holders*, which are the members that have opened the map.
 //!
-//! Each message is `version u8 | length u8 | tag of the map | message of the store`.
+//! Each message is `version u8 | length u8 | "in:m/" and the name of the map | message of the store`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,8 +23,8 @@ use crate::figures::Figures;
 
 /// Channel of the messages of all maps.
 pub(super) const CHANNEL: Channel = Channel(0xfff2);
-/// Text before the name of a map in its tag.
-pub(super) const TAG_PREFIX: &str = "in:m/";
+/// Text before the name of a map in the header of its messages.
+const TAG_PREFIX: &str = "in:m/";
 /// Version of the header. Messages with another one belong to no map.
 const VERSION: u8 = 1;
 const LIMITS: Limits = Limits { bytes_max: MAP_BYTES_MAX, when_full: FullPolicy::Refuse };
@@ -35,8 +35,8 @@ const CROWDED_DEAD_OWNER_TIMEOUT_MS: u64 = 60_000;
 /// Maximum time to live: a hundred years. A longer one could overflow the clocks.
 const TTL_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
 
-/// The other live members that have a map, each with the generation of its copy if that is known.
-pub(super) type Holders = BTreeMap<NodeName, Option<u64>>;
+/// The other live members that have a map, each with the generation of its copy.
+pub(super) type Holders = BTreeMap<NodeName, u64>;
 
 /// The limits of each map's tombstones; see [`Cluster::set_tombstone_limits`](crate::Cluster::set_tombstone_limits).
 #[derive(Clone, Copy, Debug)]
@@ -261,9 +261,8 @@ impl Replication {
             self.replica.restart_initial_sync();
         }
         self.replica.set_members(time.into(), holders.keys().map(NodeName::as_bytes));
-        let generations = holders.iter();
         let generations =
-            generations.filter_map(|(name, &known)| Some((name.as_bytes().into(), known?)));
+            holders.iter().map(|(name, &generation)| (name.as_bytes().into(), generation));
         let store = self.replica.store_mut();
         store.pass_time(time.into());
         store.set_generations(generations.collect());

@@ -8,14 +8,14 @@ use rumormill::{Channel, Event, Instant, NodeName, Params};
 use rumormill_sim::{App, Ctl, Latency, Network, ProcessId, Ratio, Spawn, World};
 
 use super::discovery::Discovery;
-use super::replication::{Holders, Lifetime, Replication, Time, TombstoneLimits};
+use super::replication::{Lifetime, Replication, Time, TombstoneLimits};
+use crate::shared::tags::MAPS_TAG;
 
 const MAP: &str = "flags";
-const TAG: &str = "in:m/flags";
 /// Upper limit for convergence, in virtual time.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A member with a map. Without a discovery, it finds the others by their tags, as release 0.1.3 does.
+/// A member with a map. The default member has none, and answers no questions about maps.
 #[derive(Default)]
 struct Member {
     map: Option<Replication>,
@@ -37,23 +37,10 @@ impl App for Member {
     }
 
     fn on_turn(&mut self, ctl: &mut Ctl<'_>) {
-        let Some(map) = &mut self.map else { return };
+        let (Some(map), Some(discovery)) = (&mut self.map, &mut self.discovery) else { return };
         ctl.call(|node, now| {
-            let holders: Holders = if let Some(discovery) = &mut self.discovery {
-                discovery.turn(node, now);
-                // The member has room only for the first tag, and for those that others need.
-                if let Some(tags) = discovery.take_tags() {
-                    let needed = tags.iter().filter(|tag| tag.is_needed).chain(tags.first());
-                    node.set_tags(now, needed.map(|tag| (&tag.key, ""))).unwrap();
-                    discovery.turn(node, now);
-                }
-                discovery.holders(MAP)
-            } else {
-                let others = node.members().live().filter(|other| other.name != node.local().name);
-                let tagged = others.filter(|other| other.tag(TAG).is_some());
-                tagged.map(|other| (other.name.clone(), None)).collect()
-            };
-            map.set_holders(time(now), holders);
+            discovery.turn(node, now);
+            map.set_holders(time(now), discovery.holders(MAP));
             map.turn(node, time(now));
         });
     }
@@ -64,7 +51,7 @@ impl App for Member {
     }
 }
 
-/// Adds a member. Every third one behaves like release 0.1.3.
+/// Adds a member that has opened the map.
 fn add_member(world: &mut World<Member>, params: Params) -> ProcessId {
     let index = world.size();
     let id = world.spawn(Spawn::numbered(index, params), Member::default());
@@ -80,11 +67,8 @@ fn add_member(world: &mut World<Member>, params: Params) -> ProcessId {
                 TombstoneLimits::default(),
             )
             .unwrap();
-            if index % 3 == 2 {
-                node.set_tags(now, [(TAG, "")]).unwrap();
-            } else {
-                member.discovery.insert(Discovery::default()).add_map(now, MAP, map.generation());
-            }
+            node.set_tags(now, [(MAPS_TAG, "")]).unwrap();
+            member.discovery.insert(Discovery::default()).add_map(now, MAP, map.generation());
             member.map = Some(map);
             node.join(now, &[seed]);
         });
@@ -105,7 +89,7 @@ fn entries(world: &World<Member>, id: ProcessId) -> BTreeMap<String, Bytes> {
 }
 
 #[test]
-fn the_last_writes_reach_old_new_and_late_members_although_datagrams_are_lost() {
+fn the_last_writes_reach_early_and_late_members_although_datagrams_are_lost() {
     for seed in 0..6 {
         let params = if seed % 2 == 0 { Params::quick() } else { Params::lan() };
         let latency = Latency::Uniform(Duration::from_millis(5));
@@ -206,7 +190,7 @@ fn a_snapshot_of_format_1_is_restored_and_a_later_format_is_named() {
     let mut other =
         Replication::new((&bob, MAP), start, [2; 16], Some(SNAPSHOT_1), TombstoneLimits::default())
             .unwrap();
-    other.set_holders(start, [(ada.clone(), Some(earlier))].into());
+    other.set_holders(start, [(ada.clone(), earlier)].into());
     assert_eq!(other.take_changes(), [("owned".to_owned(), true)]);
 
     assert!(map.expire_keys(|| start.wall + TIMEOUT));

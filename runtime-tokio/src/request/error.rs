@@ -31,7 +31,7 @@ pub enum RequestError {
     #[error("the member has failed, left or restarted before it answered")]
     MemberLost,
     /// No answer arrived within the timeout. You also get this error if the recipient does not support requests,
-    /// because it is not a [`Cluster`](crate::Cluster) of release 0.1.4 or later.
+    /// because it is not a [`Cluster`](crate::Cluster).
     #[error("the member has not answered within the timeout")]
     TimedOut,
     /// This member has left or stopped while the request was under way.

@@ -21,7 +21,7 @@ use rumormill_group::multicast::{LeaveStatus, Multicast};
 use rumormill_group::{Machine, MachineDriver, Peer};
 
 use super::Shared;
-use super::tags::{MapTag, compose_meta};
+use super::tags::compose_meta;
 use crate::figures::Figures;
 use crate::multicast::event::GroupEvent;
 use crate::participation::ParticipationError;
@@ -102,10 +102,6 @@ pub(crate) trait MachineTask: Send + Sync {
     fn end(&self);
     /// Adds the machine's metrics, if it has any.
     fn add_figures(&self, _: Instant, _: &mut Figures) {}
-    /// The tags of the member's maps, most important first, if they have changed since the last call.
-    fn take_map_tags(&self) -> Option<Vec<MapTag>> {
-        None
-    }
 }
 
 impl<M: Machine, T> RunningMachine<M, T> {
@@ -213,7 +209,8 @@ pub(crate) struct Machines {
     is_leaving: bool,
     /// The machine that runs all maps of this member.
     maps: Option<Arc<dyn MachineTask>>,
-    map_tags: Vec<MapTag>,
+    /// Whether the member has opened a map. Maps are never closed.
+    has_maps: bool,
     /// The member's meta when we last checked its tags. `None` forces a new check, after the machines have changed.
     checked_meta: Option<Vec<u8>>,
     /// Groups that this member has joined, including groups left since.
@@ -238,18 +235,18 @@ impl Machines {
 
     /// Returns whether the member takes part in no election, group or map.
     const fn is_idle(&self) -> bool {
-        self.all.is_empty() && self.map_tags.is_empty()
+        self.all.is_empty() && !self.has_maps
     }
 
     pub(crate) fn set_maps(&mut self, maps: Arc<dyn MachineTask>) {
         self.maps = Some(maps);
     }
 
-    /// Fetches the current tags of the maps. They are published at the end of the current call or turn.
-    pub(crate) fn read_map_tags(&mut self) {
-        if let Some(tags) = self.maps.as_ref().and_then(|maps| maps.take_map_tags()) {
-            (self.map_tags, self.checked_meta, self.has_input) = (tags, None, true);
-        }
+    /// Records that the member has opened a map. The tag of maps is published at the end of the current call.
+    pub(crate) fn on_map_opened(&mut self) {
+        self.has_maps = true;
+        self.checked_meta = None;
+        self.has_input = true;
     }
 
     /// Metrics of all machines.
@@ -291,7 +288,6 @@ impl Machines {
         self.refresh_tags(node, now);
         self.each().for_each(|work| work.turn(node, now, shared));
         self.remove_dropped_groups();
-        self.read_map_tags();
         self.refresh_tags(node, now);
         self.was_backlogged = node.is_backlogged();
         true
@@ -340,15 +336,7 @@ impl Machines {
             return Ok(());
         }
         let published = self.merge_tags(node, now);
-        let local = node.local();
-        let is_missing = |tag: &&MapTag| tag.is_needed && local.tag(&tag.key).is_none();
-        if let Some(MapTag { key, .. }) = self.map_tags.iter().find(is_missing) {
-            tracing::warn!(
-                tag = key,
-                "the meta has no room for the tag of a map, so members of release 0.1.3 do not replicate the map with this member: use shorter tags, or upgrade those members"
-            );
-        }
-        self.checked_meta = Some(local.meta.to_vec());
+        self.checked_meta = Some(node.local().meta.to_vec());
         published
     }
 
@@ -374,7 +362,7 @@ impl Machines {
         own: impl Iterator<Item = (&'a str, &'a str)>,
     ) -> Result<Vec<u8>, MetaError> {
         let required: Vec<_> = own.chain(self.all.iter().map(|(name, _)| (&**name, ""))).collect();
-        compose_meta(&required, &self.map_tags)
+        compose_meta(&required, self.has_maps)
     }
 
     /// Sets the application's tags, and adds those of the machines.

@@ -12,8 +12,6 @@
 //!
 //! - A member with the tag `in:m` has maps and answers questions. We ask until it answers, and wait up to 10 s for
 //!   that. A map that is still loading stays incomplete until the answer comes.
-//! - A member with tags `in:m/NAME` but without `in:m` runs release 0.1.3, which does not understand questions. We read
-//!   its maps from its tags, and it finds our maps only through our tags.
 //! - Any other member that understands Rumormill's messages is a *stranger*. It may have just opened its first map, or
 //!   it may never answer. We ask it for 10 s, but wait only during the first second after meeting it.
 //!
@@ -32,12 +30,10 @@ use rumormill::{
     Sender,
 };
 
-use super::replication::{CHANNEL, Holders, TAG_PREFIX};
-use crate::shared::tags::MapTag;
+use super::replication::{CHANNEL, Holders};
+use crate::shared::tags::MAPS_TAG;
 use message::{DiscoveryMessage, NAMES_LEN_MAX};
 
-/// Tag of the members that have maps and answer questions.
-const ANSWERS_TAG: &str = "in:m";
 /// Maximum time for which opening a map waits for a member that is known to answer questions.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time for which opening a map waits for a stranger, counted from when we met the stranger.
@@ -77,7 +73,6 @@ impl Asker {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Support {
     Answers,
-    TagsOnly,
     Unknown,
 }
 
@@ -86,13 +81,7 @@ enum Support {
 type Fingerprint = (Support, Result<BootEpoch, Incarnation>);
 
 fn fingerprint(member: &Member<'_>) -> Fingerprint {
-    let support = if member.tag(ANSWERS_TAG).is_some() {
-        Support::Answers
-    } else if member.tags().iter().any(|(key, _)| key.starts_with(TAG_PREFIX)) {
-        Support::TagsOnly
-    } else {
-        Support::Unknown
-    };
+    let support = if member.tag(MAPS_TAG).is_some() { Support::Answers } else { Support::Unknown };
     (support, member.advert.map(|advert| advert.epoch).ok_or(member.incarnation))
 }
 
@@ -103,8 +92,8 @@ struct MemberMaps {
     /// Time at which the member was met with this fingerprint.
     met_at: Instant,
     has_spoken: bool,
-    /// Maps that both members have, each with the generation of the other member's copy if that is known.
-    shared: BTreeMap<String, Option<u64>>,
+    /// Maps that both members have, each with the generation of the other member's copy.
+    shared: BTreeMap<String, u64>,
     /// Maps about which the member has not answered yet, each with the deadline for the answer.
     unanswered: BTreeMap<String, Instant>,
     attempts: u32,
@@ -119,15 +108,15 @@ impl MemberMaps {
     fn add_question(&mut self, now: Instant, map: &str) {
         if self.is_stranger() {
             self.unanswered.insert(map.to_owned(), self.met_at + STRANGER_TIMEOUT);
-        } else if self.fingerprint.0 != Support::TagsOnly {
+        } else {
             self.unanswered.insert(map.to_owned(), now + ANSWER_TIMEOUT);
             (self.attempts, self.ask_at) = (0, Some(now));
         }
     }
 
-    /// Records whether the member has a map, and returns whether that changed anything. `copy` is `None` if the member
-    /// lacks the map, and `Some(None)` if it has a copy of unknown generation.
-    fn set_shared(&mut self, map: &str, copy: Option<Option<u64>>) -> bool {
+    /// Records whether the member has a map, and returns whether that changed anything. `copy` is the generation of
+    /// the member's copy, or `None` if the member lacks the map.
+    fn set_shared(&mut self, map: &str, copy: Option<u64>) -> bool {
         let before = match copy {
             Some(generation) => self.shared.insert(map.to_owned(), generation),
             None => self.shared.remove(map),
@@ -150,9 +139,6 @@ pub(super) struct Discovery {
     members_version: Option<u64>,
     /// Maps whose holders have changed since the last call of [`take_changed`](Self::take_changed).
     changed: BTreeSet<String>,
-    /// Maps that a member of release 0.1.3 has opened. We must publish tags for these maps.
-    tagged: BTreeSet<String>,
-    are_tags_stale: bool,
     wake_at: Option<Instant>,
 }
 
@@ -161,7 +147,8 @@ impl Discovery {
     pub(super) fn add_map(&mut self, now: Instant, map: &str, generation: u64) {
         self.own.insert(map.to_owned(), generation);
         self.members.values_mut().for_each(|member| member.add_question(now, map));
-        (self.members_version, self.are_tags_stale, self.wake_at) = (None, true, Some(now));
+        self.members_version = None;
+        self.wake_at = Some(now);
     }
 
     /// Handles an event of the node. Returns `true` if the event was a discovery message.
@@ -248,7 +235,7 @@ impl Discovery {
             // Accept a "no" only while our question is open. A delayed "no" may be older than a question in which the
             // member has since announced the map.
             let counts = was_unanswered || generation.is_some() && self.own.contains_key(map);
-            if counts && member.set_shared(map, generation.map(Some)) {
+            if counts && member.set_shared(map, generation) {
                 self.changed.insert(map.to_owned());
             }
         }
@@ -287,13 +274,10 @@ impl Discovery {
         let others = node.members().live().filter(|member| member.name != own);
         for member in others.filter(Member::takes_envelopes) {
             let fingerprint = fingerprint(&member);
-            let mut known = match before.remove(member.name) {
+            let known = match before.remove(member.name) {
                 Some(known) if known.fingerprint == fingerprint => known,
                 earlier => self.meet_member(now, fingerprint, earlier),
             };
-            if fingerprint.0 == Support::TagsOnly {
-                self.read_tags(&member, &mut known);
-            }
             self.members.insert(member.name.clone(), known);
         }
         self.changed.extend(before.into_values().flat_map(|gone| gone.shared.into_keys()));
@@ -307,13 +291,12 @@ impl Discovery {
         earlier: Option<MemberMaps>,
     ) -> MemberMaps {
         // We normally keep a member's earlier answers until it answers again, so that the entries that it owns stay
-        // visible. We discard them if the member is now a stranger that may never answer: either it has restarted,
-        // perhaps as another program, or we knew its maps only from tags that it no longer has.
+        // visible. We discard them if the member has restarted as a stranger, because it may now be another program
+        // that never answers.
         let is_void =
-            earlier.as_ref().is_some_and(|MemberMaps { fingerprint: (support, boot), .. }| {
+            earlier.as_ref().is_some_and(|MemberMaps { fingerprint: (_, boot), .. }| {
                 let has_restarted = boot.is_ok() && fingerprint.1.is_ok() && *boot != fingerprint.1;
-                fingerprint.0 == Support::Unknown
-                    && (has_restarted || *support == Support::TagsOnly)
+                fingerprint.0 == Support::Unknown && has_restarted
             });
         let mut shared = earlier.map(|earlier| earlier.shared).unwrap_or_default();
         if is_void {
@@ -331,19 +314,6 @@ impl Discovery {
         self.own.keys().for_each(|map| member.add_question(now, map));
         self.wake_at = Some(now);
         member
-    }
-
-    fn read_tags(&mut self, member: &Member<'_>, known: &mut MemberMaps) {
-        let tags = member.tags().iter();
-        let tagged: BTreeSet<_> =
-            tags.filter_map(|(key, _)| key.strip_prefix(TAG_PREFIX)).collect();
-        for map in self.own.keys() {
-            let has_map = tagged.contains(map.as_str());
-            if known.set_shared(map, has_map.then_some(None)) {
-                self.changed.insert(map.clone());
-                self.are_tags_stale |= has_map && self.tagged.insert(map.clone());
-            }
-        }
     }
 
     /// Maps whose holders have changed since the last call.
@@ -389,18 +359,6 @@ impl Discovery {
         !self.is_complete(node, now, map)
             || self.count_silent(map) > 0
             || self.askers.iter().any(is_waiting)
-    }
-
-    /// Returns the tags that announce this member's maps, most important first, or `None` if they are unchanged since
-    /// the last call.
-    pub(super) fn take_tags(&mut self) -> Option<Vec<MapTag>> {
-        std::mem::take(&mut self.are_tags_stale).then(|| {
-            let tag = |key, is_needed| MapTag { key, is_needed };
-            let others = self.own.keys().filter(|map| !self.tagged.contains(*map));
-            let needed = self.tagged.iter().map(|map| tag(format!("{TAG_PREFIX}{map}"), true));
-            let others = others.map(|map| tag(format!("{TAG_PREFIX}{map}"), false));
-            [tag(ANSWERS_TAG.to_owned(), false)].into_iter().chain(needed).chain(others).collect()
-        })
     }
 }
 
