@@ -118,7 +118,8 @@ pub struct Watched {
     pub db: u8,
     /// The key.
     pub key: Bytes,
-    /// Version of the key: the sequence number of its last change, or 0 if the key was missing.
+    /// Version of the key: the sequence number of its last change. For a missing key, the version tells when the key was
+    /// missing, or is 0.
     pub changed: u64,
 }
 

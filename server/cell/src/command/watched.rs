@@ -1,33 +1,22 @@
-//! The watched keys of a transaction, in a form that leaders of all releases accept.
+//! The watched keys of a transaction, as a server sends them to the leader.
 //!
-//! The version of a missing key tells when the key was missing. A leader of 0.1.5 expects 0 instead, and would refuse
-//! every such transaction during a rolling upgrade. So a missing key is sent with the version 0, after a *marker* that
-//! carries the real version as its name. The marker is a key in a database that does not exist, so an older leader finds
-//! it unchanged.
+//! The version of a missing key tells when the key was missing. A server of release 0.1.6 sends such a key with the
+//! version 0, after a *marker* that carries the real version as its name. The marker is a key in a database that does not
+//! exist. This release sends the real version, which a leader of 0.1.6 accepts too, and only reads markers.
 
-use bytes::Bytes;
-use rumormill_redis::data::{Dataset, MISSING_SINCE};
+use rumormill_redis::data::Dataset;
 use rumormill_redis::transaction::WatchedKey;
 
-use super::{WATCHED_MAX, Watched};
+use super::Watched;
 
 /// Database of a marker.
 const MARKER_DB: u8 = u8::MAX;
 
 /// Converts the keys that a connection watches for [`BatchStep::Exec`](super::BatchStep::Exec).
 pub(crate) fn encode_watched(keys: Vec<WatchedKey>) -> Vec<Watched> {
-    let mut spare = WATCHED_MAX.saturating_sub(keys.len());
-    let (mut watched, mut marked) = (Vec::with_capacity(keys.len()), 0);
-    for WatchedKey { db, key, version } in keys {
-        // Without room for a marker, the key keeps its real version. An older leader then refuses the transaction.
-        if version & MISSING_SINCE != 0 && version != marked && spare > 0 {
-            let key = Bytes::copy_from_slice(&version.to_be_bytes());
-            watched.push(Watched { db: MARKER_DB, key, changed: 0 });
-            (marked, spare) = (version, spare - 1);
-        }
-        watched.push(Watched { db, key, changed: if version == marked { 0 } else { version } });
-    }
-    watched
+    keys.into_iter()
+        .map(|WatchedKey { db, key, version }| Watched { db, key, changed: version })
+        .collect()
 }
 
 /// Returns whether a transaction must fail because a watched key has changed.
@@ -66,8 +55,6 @@ mod tests {
         set_and_delete(&mut dataset, "b");
         let watched = encode_watched(vec![first, watch(&dataset, "b")]);
         assert!(!has_any_changed(&watched, &dataset, 0));
-        // This is the check that a leader of 0.1.5 makes.
-        assert!(watched.iter().all(|one| dataset.changed(one.db, &one.key, 0) == one.changed));
         for key in ["a", "b"] {
             let mut dataset = dataset.clone();
             set_and_delete(&mut dataset, key);
@@ -76,10 +63,13 @@ mod tests {
     }
 
     #[test]
-    fn markers_do_not_exceed_the_limit_of_watched_keys() {
+    fn a_marker_of_release_0_1_6_gives_a_missing_key_its_version() {
         let mut dataset = Dataset::default();
-        let watched = encode_watched((0..WATCHED_MAX).map(|_| watch(&dataset, "a")).collect());
-        assert_eq!((watched.len(), has_any_changed(&watched, &dataset, 0)), (WATCHED_MAX, false));
+        let WatchedKey { db, key, version } = watch(&dataset, "a");
+        let marker =
+            Watched { db: MARKER_DB, key: version.to_be_bytes().to_vec().into(), changed: 0 };
+        let watched = [marker, Watched { db, key, changed: 0 }];
+        assert!(!has_any_changed(&watched, &dataset, 0));
         set_and_delete(&mut dataset, "a");
         assert!(has_any_changed(&watched, &dataset, 0));
     }

@@ -36,8 +36,7 @@ const RESPONSE_TIMEOUT: Duration = REQUEST_TIMEOUT.saturating_add(Duration::from
 const RESPONSE_LEN_MAX: usize = 1 << 30;
 /// Header that marks a request from another datacentre, which must not be forwarded again.
 pub(super) const FORWARDED: HeaderName = HeaderName::from_static("x-rumormill-passed");
-/// Value of [`FORWARDED`] if the forwarding server has not verified a certificate of the client. Servers of 0.1.4 always
-/// send `1`, and their requests must pass during an upgrade.
+/// Value of [`FORWARDED`] if the forwarding server has not verified a certificate of the client.
 pub(super) const WITHOUT_CERTIFICATE: &str = "without-certificate";
 
 /// Client for the servers of other datacentres.

@@ -69,7 +69,7 @@ const MAX_LEVEL: &str = "coord-level";
 const SILENT: &str = "coord-silent";
 /// Tag with the name of the server's [`Health`]. Its presence also shows that the server answers queries about its log.
 const HEALTH: &str = "coord-health";
-/// Tag that reports a disk problem. It is kept for earlier versions, which know this tag but not [`HEALTH`].
+/// Tag that reports a disk problem. Nodes and `doctor` read it, whereas servers read [`HEALTH`].
 const DAMAGE: &str = "coord-damage";
 /// The values of [`DAMAGE`].
 const DAMAGES: [(Health, &str); 3] = [
@@ -163,17 +163,14 @@ fn parse_server(member: &Member<'_>) -> Option<(ServerId, DiscoveredServer, Sock
 }
 
 /// Returns a server's health according to its tags.
-///
-/// Earlier versions publish no health tag. Such a server counts as healthy unless it reports a disk problem.
 fn announced_health(member: &Member<'_>) -> Health {
     if !member.state.is_live() {
         return Health::Unreachable;
     }
-    let damage = DAMAGES.iter().find(|(_, damage)| member.tag(DAMAGE) == Some(damage));
     match member.tag(HEALTH) {
         // A later version may announce a problem that this version does not know.
         Some(name) => Health::from_name(name).unwrap_or(Health::CatchingUp),
-        None => damage.map_or(Health::Healthy, |(health, _)| *health),
+        None => Health::Healthy,
     }
 }
 

@@ -24,7 +24,7 @@ const DATACENTER: &str = "dc";
 const PORT: &str = "coord-wan-port";
 /// Tag that is present while a server knows no leader. Requests then go to other servers of its datacentre if possible.
 const IDLE: &str = "coord-idle";
-/// Tag that shows that a server supports key rotation without a restart. Servers before 0.1.4 do not.
+/// Tag that shows that a server supports key rotation without a restart.
 const ROTATES_KEYS: &str = "coord-keys";
 /// Interval at which a server checks whether it knows a leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
