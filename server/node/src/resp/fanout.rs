@@ -5,16 +5,12 @@
 //!           END, 2 bytes | time by the sender's clock in milliseconds, 8 bytes | length of its name, 2 bytes | name
 //!           after no messages also: (kind | clients, 4 bytes | length of the topic, 2 bytes | topic)...
 //! ```
-//!
-//! Nodes of release 0.1.1 stop reading at END, which they take for the length of a channel name that exceeds the
-//! payload.
 
 use std::collections::BTreeSet;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use kv_config::member_role::is_node;
-use rumormill::wire::tags::{CAPABILITY_DIFFERENCES, capabilities};
-use rumormill::{BootEpoch, Member, Node, NodeName};
+use rumormill::{BootEpoch, Node, NodeName};
 use rumormill_redis::topics::{Counts, Topic, TopicKind};
 
 const END: u16 = u16::MAX;
@@ -23,8 +19,7 @@ pub(super) const CHANNEL_LEN_MAX: usize = END as usize - 1;
 /// Maximum length of a published message for other nodes, in bytes. With its channel and all headers it fits the longest
 /// message of a stream.
 pub(super) const MESSAGE_LEN_MAX: usize = (20 << 20) - (66 << 10);
-/// Maximum size of subscriber counts in bytes. Must stay below END, or older nodes would read the counts as a channel
-/// name.
+/// Maximum size of subscriber counts in bytes. A recipient ignores longer counts.
 const COUNTS_LEN_MAX: usize = 60_000;
 
 /// Time at which a payload was sent, by the sender's wall clock.
@@ -39,7 +34,7 @@ pub(crate) struct Stamp {
 pub(super) struct Payload {
     /// Pairs of channel and message.
     pub(super) messages: Vec<(Bytes, Bytes)>,
-    /// `None` from nodes of release 0.1.1.
+    /// `None` if the payload is malformed.
     pub(super) stamp: Option<Stamp>,
     /// The sender's subscriber counts. Only present in payloads without messages.
     pub(super) counts: Counts,
@@ -47,15 +42,6 @@ pub(super) struct Payload {
 
 /// Name and boot epoch of another node. A restarted node is another peer.
 pub(super) type Peer = (NodeName, Option<BootEpoch>);
-
-/// Returns whether a live node may run release 0.1.2 or an earlier one. Members advertise no release, so the test is
-/// a capability that those releases lack.
-pub(super) fn has_older_nodes(node: &Node) -> bool {
-    let is_older = |member: &Member<'_>| {
-        capabilities(member.meta, member.versions) & CAPABILITY_DIFFERENCES == 0
-    };
-    node.members().live().any(|member| is_older(&member) && is_node(&member))
-}
 
 /// Returns the other live nodes.
 pub(super) fn other_nodes(node: &Node) -> BTreeSet<Peer> {
@@ -189,23 +175,12 @@ mod tests {
         }
     }
 
-    /// Decodes a payload as release 0.1.1 does.
-    fn read_by_0_1_1(mut bytes: Bytes) -> Vec<(Bytes, Bytes)> {
-        core::iter::from_fn(|| unpack_message(&mut bytes)).collect()
-    }
-
     #[test]
-    fn nodes_of_0_1_1_and_of_today_understand_each_other() {
-        let pair = (Bytes::from_static(b"news"), Bytes::from_static(b"hello"));
-        let payload = pack(vec![pair.clone()], &stamp(), 1_000).remove(0).freeze();
-        assert_eq!(read_by_0_1_1(payload.clone()), vec![pair.clone()]);
-        let old = payload.slice(..15);
-        assert_eq!(unpack(old), Payload { messages: vec![pair], ..Payload::default() });
+    fn too_many_subscriber_counts_are_truncated() {
         let topics: Vec<Topic> = (0..9_000)
             .map(|number| (TopicKind::Channel, Bytes::from(format!("room-{number}"))))
             .collect();
         let counts = pack_counts(&stamp(), topics.iter().map(|topic| (topic, 2))).freeze();
-        assert_eq!(read_by_0_1_1(counts.clone()), []);
         let decoded = unpack(counts);
         assert!(decoded.counts.len() > 3_000 && decoded.counts[&topics[0]] == 2);
     }

@@ -73,10 +73,6 @@ impl CountAnnouncer {
         let names: BTreeSet<_> = peers.iter().map(|(name, _)| name.as_bytes()).collect();
         topics.elsewhere.keep(|name| names.contains(name));
         self.remind_new_peers(ctl, node, topics, &peers);
-        if fanout::has_older_nodes(ctl.node(node)) {
-            // Older nodes send no reminders.
-            self.reporter.request_first_report();
-        }
         let Some(due) = self.reporter.poll(topics.changes(), peers, wall_ms) else {
             if self.reporter.peers().is_empty() {
                 self.announce_at = self.check_peers_at;
