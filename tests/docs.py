@@ -620,6 +620,7 @@ def check_verdicts():
 
     admin = ROOT / "kv-demo/admin/src"
     paths = [*sorted((ROOT / "server/config/src/diagnosis").glob("*.rs")), admin / "doctor.rs"]
+    paths.append(admin / "client/release.rs")
     doctor = "\n".join(read_source(path) for path in paths if path.stem != "tests")
     faults = read_source(ROOT / "server/config/src/answers/host_fault.rs")
     shared = read_source(ROOT / "server/config/src/membership/problems.rs")

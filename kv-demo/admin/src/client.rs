@@ -1,6 +1,7 @@
 //! HTTP client with which all commands query a running node.
 
 mod raw;
+mod release;
 
 use std::io;
 use std::net::IpAddr;
@@ -11,7 +12,6 @@ use kv_config::answers::{
     NameView, OPERATOR, RttView, ServiceView, StatusView,
 };
 use kv_config::{SeedAddr, port_diagnosis};
-use rumormill_basics::refusal_code::RefusalCode;
 use rumormill_lock::tls::explain_failure;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -22,6 +22,7 @@ use ureq::middleware::MiddlewareNext;
 use ureq::{Body, ResponseExt as _, SendBody, Timeout};
 
 use self::raw::RawResponse;
+pub(crate) use self::release::explain_old_release;
 use crate::connection::{self, http_flag, root_url};
 use crate::routing;
 
@@ -326,7 +327,7 @@ impl NodeClient {
 
     /// Returns the fingerprints of the keys of a node or of a cell's server.
     pub(crate) fn keys(&self) -> Result<KeysView, RequestError> {
-        self.parse_keys(self.agent.get(self.url("keys")).header(OPERATOR, "1").call())
+        self.parse(self.agent.get(self.url("keys")).header(OPERATOR, "1").call())
     }
 
     /// Requests a step of a key rotation from a node or from a cell's server.
@@ -337,34 +338,7 @@ impl NodeClient {
         body: &[u8],
     ) -> Result<KeysView, RequestError> {
         let request = self.agent.post(self.url(&format!("keys/{step}")));
-        self.parse_keys(request.query_pairs(query.iter().copied()).header(OPERATOR, "1").send(body))
-    }
-
-    /// Parses a response about keys. Unlike for other requests, a server of a cell is not the wrong kind of server.
-    fn parse_keys(
-        &self,
-        answer: Result<Response<Body>, ureq::Error>,
-    ) -> Result<KeysView, RequestError> {
-        match answer {
-            Ok(mut answer)
-                if answer.status() == StatusCode::NOT_FOUND
-                    && port_diagnosis::is_cell(&self.addr) =>
-            {
-                let text = answer.body_mut().read_to_string().unwrap_or_default();
-                let response = RawResponse::new(&answer, text);
-                let reason = if response.is_refusal(RefusalCode::NoCellRoute) {
-                    format!(
-                        "the server of a cell at {} is too old to change its keys: upgrade it to 0.1.4 before the \
-                         rotation continues at any member, or the cell is cut off",
-                        self.addr
-                    )
-                } else {
-                    response.text.trim_end().to_owned()
-                };
-                Err(RequestError::Refused { reason })
-            }
-            answer => self.parse(answer),
-        }
+        self.parse(request.query_pairs(query.iter().copied()).header(OPERATOR, "1").send(body))
     }
 
     /// Sends a `POST` request for operators and parses the response.
@@ -434,15 +408,16 @@ impl NodeClient {
         let reason = String::from_utf8(body).unwrap_or_default();
         match reason.strip_suffix('\n') {
             Some(reason) if !reason.is_empty() && !reason.contains('\n') => {
-                let refused = RequestError::Refused { reason: reason.to_owned() };
-                if status != StatusCode::NOT_FOUND || !port_diagnosis::is_cell(&self.addr) {
-                    return Err(refused);
+                if status == StatusCode::NOT_FOUND
+                    && port_diagnosis::is_cell(&self.addr)
+                    && let Some(why) =
+                        routing::explain_not_found(&self.addr, answer.get_uri().path())
+                {
+                    return Err(RequestError::WrongPort(why));
                 }
                 let response = RawResponse::new(&answer, reason.to_owned());
-                let has_route = !response.is_refusal(RefusalCode::NoCellRoute);
-                let why =
-                    routing::explain_not_found(&self.addr, answer.get_uri().path(), has_route);
-                Err(why.map_or(refused, RequestError::WrongPort))
+                let reason = self.explain_missing_route(&response).unwrap_or(response.text);
+                Err(RequestError::Refused { reason })
             }
             _ => Err(self.unexpected(status.to_string())),
         }

@@ -82,14 +82,8 @@ fn print_text(
     out: &mut dyn Write,
 ) -> io::Result<()> {
     if let Some(report) = report {
-        if report.evidence.has_members() {
-            writeln!(
-                out,
-                "{}: {} live",
-                escape(&report.evidence.view.node),
-                report.evidence.view.live
-            )?;
-        }
+        let view = &report.evidence.view;
+        writeln!(out, "{}: {} live", escape(&view.node), view.live)?;
         if let Some(route) = report.evidence.broadcast_route().filter(|&route| route != "relays") {
             writeln!(out, "route of broadcasts: {}", escape(route))?;
         }
@@ -112,8 +106,7 @@ fn print_text(
 }
 
 fn to_json(report: Option<&Report>, findings: &[Finding], notes: &[String]) -> Value {
-    let view =
-        report.filter(|report| report.evidence.has_members()).map(|report| &report.evidence.view);
+    let view = report.map(|report| &report.evidence.view);
     let is_healthy = findings.is_empty();
     let findings = findings.iter().map(|Finding { what, fix }| json!({ "what": what, "fix": fix }));
     json!({

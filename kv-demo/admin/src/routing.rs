@@ -65,16 +65,12 @@ pub(crate) fn is_live_node(member: &MemberView) -> bool {
     member.state == "alive" && !member_role::OTHERS.iter().any(|tag| member.tags.contains_key(*tag))
 }
 
-/// Explains the status 404 of a cell's server for `path`. Returns `None` if the server's own text is the
-/// explanation, because the server has the route.
-pub(crate) fn explain_not_found(addr: &SeedAddr, path: &str, has_route: bool) -> Option<String> {
+/// Explains the status 404 of a cell's server for `path`. Returns `None` for the routes that a cell's server of this
+/// release has.
+pub(crate) fn explain_not_found(addr: &SeedAddr, path: &str) -> Option<String> {
     let http = http_flag(addr);
     let (why, alternative) = match path.split('/').nth(1).unwrap_or_default() {
-        "rtt" if has_route => return None,
-        "members" | "events" | "rtt" | "status" => (
-            "before version 0.1.4 a server does not report members",
-            format!("`kv-demo cell status {http}` lists the servers"),
-        ),
+        "members" | "events" | "rtt" | "status" | "keys" => return None,
         "leader" => (
             "only nodes take part in this election",
             format!("`kv-demo cell status {http}` shows Raft's leader"),

@@ -94,7 +94,7 @@ pub(crate) enum KeysCommand {
     Use {
         /// Fingerprint as shown by `kv-demo keys list`, or its first digits
         fingerprint: String,
-        /// Continue although chats or older servers of a cell are members, which cannot change their keys
+        /// Continue although chats or embedded cell servers are members, which cannot change their keys
         #[arg(long)]
         force: bool,
     },
@@ -102,7 +102,7 @@ pub(crate) enum KeysCommand {
     Remove {
         /// Fingerprint as shown by `kv-demo keys list`, or its first digits
         fingerprint: String,
-        /// Continue although chats or older servers of a cell are members, which cannot change their keys
+        /// Continue although chats or embedded cell servers are members, which cannot change their keys
         #[arg(long)]
         force: bool,
     },

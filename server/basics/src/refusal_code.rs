@@ -3,8 +3,9 @@
 //! The text of an error is for people. If a program must act on one particular error, and the status does not single
 //! that error out, then the response also has a code in the header [`RefusalCode::HEADER`].
 //!
-//! Releases up to 0.1.4 neither send nor read codes. So we recognise their errors by phrases, and our own texts keep
-//! those phrases for as long as 0.1.4 may run beside the current release.
+//! Releases up to 0.1.4 neither send nor read codes. So we recognise their errors by phrases, which a command needs
+//! to back up such a server, or to say that the server is too old. Our own texts keep those phrases, because programs
+//! that were built with those releases still read them.
 
 /// Reason for an HTTP error, in a form for programs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,7 +13,7 @@ pub const OTHERS: [&str; 2] = [CHAT, CELL];
 const CHAT: &str = "chat";
 /// Tag of the servers in a WAN pool.
 const WAN_SERVER: &str = "coord-wan-port";
-/// Tag of a server of a cell that can change its keys while it runs. Servers before 0.1.4 cannot.
+/// Tag of a server of a cell that can change its keys while it runs. A server that another program embeds may lack it.
 pub const ROTATES_KEYS: &str = "coord-keys";
 /// Tag of servers of a cell.
 pub const CELL: &str = "coord-port";
@@ -23,7 +23,7 @@ pub const SERVED_CELL: &str = "coord-cell";
 pub const LOST_CELL: &str = "coord-lost-cell";
 /// Tag of a server of a cell whose disk is full (`full-disk`) or has lost data (`lost-entries`).
 pub const DAMAGE: &str = "coord-damage";
-/// Tag with a server's health, which servers of 0.1.3 and earlier lack.
+/// Tag with a server's health.
 pub const HEALTH: &str = "coord-health";
 /// Tag with the address of a server's HTTP API.
 pub const HTTP: &str = "coord-http";
@@ -71,7 +71,7 @@ pub fn is_server_of_cell(member: &Member<'_>) -> bool {
     member.tag(CELL).is_some()
 }
 
-/// Whether a member is known to keep the keys with which it started: a chat, or a server of an earlier version.
+/// Whether a member is known to keep the keys with which it started: a chat, or a server without [`ROTATES_KEYS`].
 pub(crate) fn has_fixed_keys(member: &Member<'_>) -> bool {
     let has = |tag| member.tag(tag).is_some();
     has(CHAT) || (has(CELL) || has(WAN_SERVER)) && !has(ROTATES_KEYS)

@@ -9,7 +9,7 @@ use kv_config::member_role::SERVED_CELL;
 use kv_config::port_diagnosis;
 use rumormill_basics::refusal_code::RefusalCode;
 
-use crate::client::{NodeClient, RequestError};
+use crate::client::{NodeClient, RequestError, explain_old_release};
 
 /// Path of the cell's list of servers. With `stale`, a server answers from its own view, also without a leader.
 const SERVERS: &str = "v1/operator/raft/configuration?stale";
@@ -32,14 +32,12 @@ impl Report {
     pub(super) fn collect(client: &NodeClient) -> Result<Self, RequestError> {
         let is_server = port_diagnosis::is_cell(&client.addr);
         let mut report = Self { evidence: Evidence::new(is_server), gaps: Vec::new() };
-        if is_server && client.status_and_text("events")?.0 == 404 {
-            let gap = "this server is too old to list its members: run `kv-demo doctor` at a node to check gossip";
-            report.gaps.push(gap.to_owned());
-        } else {
-            report.collect_gossip(client)?;
-        }
+        report.collect_gossip(client)?;
+        let metrics = client.text("metrics")?;
+        // An old release reports less, so the absence of findings would prove little.
+        report.gaps.extend(explain_old_release(&client.addr, &metrics));
         let evidence = &mut report.evidence;
-        evidence.add_metrics(&client.text("metrics")?);
+        evidence.add_metrics(&metrics);
         let (status, text) = client.status_and_text("readyz")?;
         evidence.unready = (status == 503).then(|| text.trim_end().to_owned());
         // A node that is still starting would only let the following requests wait.
@@ -88,7 +86,6 @@ impl Report {
         match response.status {
             200 => {
                 evidence.cell = CellReport::parse(text);
-                // Earlier releases lack this route.
                 evidence.add_redis(&client.get("v1/redis?stale").unwrap_or_default());
             }
             // The token may be meant for the nodes alone, which says nothing about the cell's health.
@@ -104,7 +101,7 @@ impl Report {
     }
 }
 
-/// Returns the checks that do not pass. Without them, as at an early release, a failing service still gets its note.
+/// Returns the checks that do not pass. If the request fails, a failing service still gets its note.
 fn request_failing_checks(client: &NodeClient) -> Vec<FailingCheck> {
     let request = |state| client.get::<Vec<FailingCheck>>(&format!("v1/health/state/{state}")).ok();
     ["critical", "warning"].into_iter().filter_map(request).flatten().collect()

@@ -157,16 +157,13 @@ fn disk_finding(name: &str, damage: &str) -> Problem {
     }
 }
 
-/// Reports servers that announce fewer capabilities than others. Servers do not gossip their version numbers, so two
-/// releases with the same capabilities count as one.
+/// Reports servers that announce a lower level of the log than others. Servers do not gossip their version numbers, so
+/// two releases with the same level count as one.
 fn version_finding(view: &MembersView) -> Option<Problem> {
     let servers = || live_members(view).filter(|member| member.tags.contains_key(SERVED_CELL));
-    let capabilities = |member: &MemberView| {
-        let level = member.tags.get(LEVEL).and_then(|level| level.parse::<u64>().ok());
-        (level, member.tags.contains_key(HEALTH))
-    };
-    let newest = servers().map(capabilities).max()?;
-    let older = servers().filter(|member| capabilities(member) < newest);
+    let level = |member: &MemberView| member.tags.get(LEVEL)?.parse::<u64>().ok();
+    let newest = servers().map(level).max()?;
+    let older = servers().filter(|member| level(member) < newest);
     let older: Vec<&str> = older.map(|member| &*member.name).collect();
     let what = format!(
         "the cell's servers have mixed versions, with an older one at {}",

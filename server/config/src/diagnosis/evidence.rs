@@ -23,7 +23,7 @@ const SERVERS_MAX: usize = 256;
 pub struct Evidence {
     /// Whether the subject is a cell's server.
     pub is_server: bool,
-    /// All members. The list is empty at a cell's server of 0.1.3 or earlier.
+    /// All members.
     pub view: MembersView,
     /// The live members that are missing from the steady view.
     pub excluded: Exclusions,
@@ -167,12 +167,6 @@ impl Evidence {
         self.cell_error = cell["Error"].as_str().map(ToOwned::to_owned);
         self.add_redis(&cell["Redis"]);
         Ok(())
-    }
-
-    /// Returns whether the subject has listed its members.
-    #[must_use]
-    pub const fn has_members(&self) -> bool {
-        !self.view.members.is_empty()
     }
 
     /// Returns the name of the route that the subject's broadcasts take. Releases before 0.1.6 do not report it.

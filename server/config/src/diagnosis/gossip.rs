@@ -22,9 +22,6 @@ const SAME_KEYS: &str = "give all nodes the same --encrypt-key-file; `kv-demo ke
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Problem> {
     let mut found = Vec::new();
-    if !evidence.has_members() {
-        return found;
-    }
     let silent = silent_members(&evidence.view);
     // The findings about the cell already name its dead servers.
     let is_unnamed = |name: &&str| !evidence.cell.as_ref().is_some_and(|cell| cell.is_dead(name));
@@ -38,12 +35,12 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Problem> {
     for (name, why) in &evidence.view.conflicts {
         found.push(Problem::new(format!("two nodes are called {name}"), why));
     }
-    if let Some(when) = rejection_time(evidence, "label_mismatches") {
-        let what = format!("received datagrams from a cluster with another label {when}");
+    if evidence.figure("label_mismatches_recently") > 0 {
+        let what = "received datagrams from a cluster with another label in the last minute";
         found.push(Problem::new(what, "if they belong here, give all nodes the same --label"));
     }
-    if let Some(when) = rejection_time(evidence, "undecryptable") {
-        let what = format!("received datagrams that none of the keys can decrypt {when}");
+    if evidence.figure("undecryptable_recently") > 0 {
+        let what = "received datagrams that none of the keys can decrypt in the last minute";
         found.push(Problem::new(what, SAME_KEYS));
     }
     if is_slow(evidence, &silent) {
@@ -70,16 +67,6 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Problem> {
         found.push(Problem::new(what, fix));
     }
     found
-}
-
-/// Says when packets of a kind were rejected, if that may still be happening. Nodes of 0.1.3 and earlier export only the
-/// counter, so their rejections may be of any age.
-fn rejection_time(evidence: &Evidence, metric: &str) -> Option<&'static str> {
-    match evidence.figures.get(&format!("{metric}_recently")) {
-        Some(&recent) => (recent > 0).then_some("in the last minute"),
-        None => (evidence.figure(&format!("{metric}_total")) > 0)
-            .then_some("at some time since the node started, perhaps long ago"),
-    }
 }
 
 /// Whether the health score is the node's own fault. Probes of dead members raise the score, too, and only

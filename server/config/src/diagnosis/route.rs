@@ -108,7 +108,7 @@ fn forced_route_note(linked: &[String]) -> Option<Problem> {
     let what =
         format!("broadcasts travel by trees instead of relays, because {names} cannot relay");
     let fix = "trees carry less, and do not report every loss. To use relays, restart the named members without \
-               --neighbor or with --overlay auto, and without --prune off. A member also needs release 0.1.4 or later";
+               --neighbor or with --overlay auto, and without --prune off";
     Some(Problem::new(what, fix))
 }
 

@@ -273,7 +273,6 @@ fn an_old_counter_is_no_finding() {
     for metric in ["undecryptable", "label_mismatches"] {
         let mut evidence = evidence(&[("b", Reach::Both)]);
         evidence.figures.insert(format!("{metric}_total"), 9);
-        assert!(diagnose(&evidence)[0].what.ends_with("perhaps long ago"), "as at a node of 0.1.3");
         evidence.figures.insert(format!("{metric}_recently"), 1);
         assert!(diagnose(&evidence)[0].what.ends_with("in the last minute"));
         evidence.figures.insert(format!("{metric}_recently"), 0);
@@ -331,8 +330,9 @@ fn older_servers_are_named() {
     let mut evidence = evidence(&[("c1", Reach::Both), ("c2", Reach::Both)]);
     for member in &mut evidence.view.members[1..] {
         member.tags.insert(SERVED_CELL.to_owned(), "x".to_owned());
+        member.tags.insert("coord-level".to_owned(), "3".to_owned());
     }
-    evidence.view.members[1].tags.insert("coord-health".to_owned(), "healthy".to_owned());
+    evidence.view.members[1].tags.insert("coord-level".to_owned(), "4".to_owned());
     let found = diagnose(&evidence);
     assert!(found.len() == 1 && found[0].what.ends_with("older one at c2"), "{found:?}");
 }

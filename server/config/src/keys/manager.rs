@@ -69,8 +69,8 @@ pub enum RotationError {
     Change(#[from] KeyChangeError),
     /// Members with these names could not follow the change.
     #[error(
-        "this step could cut off {}, which cannot take part in a key rotation: upgrade servers of a cell to 0.1.4 and end \
-         chats, or restart them with both keys in their key file and add --force",
+        "this step could cut off {}, which cannot take part in a key rotation: stop these members, \
+         or restart them with both keys in their key file and add --force",
         list_names(.0)
     )]
     FixedMembers(Vec<String>),

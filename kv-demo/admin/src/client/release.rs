@@ -1,0 +1,112 @@
+//! Recognises a node or a cell's server that is too old for this program.
+//!
+//! The commands support servers of this release and of the previous one. They do not refuse an older server in advance,
+//! because most requests still work there, and because people must be able to make a backup before they upgrade.
+
+use kv_config::SeedAddr;
+use rumormill_basics::refusal_code::RefusalCode;
+
+use super::NodeClient;
+use super::raw::RawResponse;
+use crate::routing::LOOKUP_TIMEOUT;
+
+const OWN_VERSION: &str = env!("CARGO_PKG_VERSION");
+
+impl NodeClient {
+    /// Explains a response by the server's age, if the server lacks the requested route and is too old.
+    pub(super) fn explain_missing_route(&self, response: &RawResponse) -> Option<String> {
+        if !response.is_refusal(RefusalCode::NoCellRoute)
+            && !response.is_refusal(RefusalCode::NoNodeRoute)
+        {
+            return None;
+        }
+        let metrics =
+            Self::with_timeout(self.addr.clone(), LOOKUP_TIMEOUT).get_raw("metrics").ok()?;
+        explain_old_release(&self.addr, &metrics.text)
+    }
+}
+
+/// Says that the server at `addr` is too old, if its metrics show a release before the previous one.
+pub(crate) fn explain_old_release(addr: &SeedAddr, metrics: &str) -> Option<String> {
+    let release = find_old_release(metrics, OWN_VERSION)?;
+    Some(format!(
+        "the server at {addr} runs release {release}, which is too old for this command of release {OWN_VERSION}: use \
+         the server's own program, or upgrade the server one release at a time"
+    ))
+}
+
+/// Returns the release that the metrics show, if another release lies between that one and `own_version`.
+fn find_old_release<'a>(metrics: &'a str, own_version: &str) -> Option<&'a str> {
+    let Some((_, labels)) = metrics.split_once("rumormill_build_info{version=\"") else {
+        // The first releases export other metrics, but not their version.
+        let has_metrics = metrics.lines().any(|line| line.starts_with("rumormill_"));
+        return has_metrics.then_some("0.1.3 or earlier");
+    };
+    let (version, _) = labels.split_once('"')?;
+    let (series, patch) = split_version(version)?;
+    let (own_series, own_patch) = split_version(own_version)?;
+    // The numbers do not show which release was the last of its series.
+    (series == own_series && own_patch.saturating_sub(patch) > 1).then_some(version)
+}
+
+/// Splits a version such as `0.1.7` into its series `0.1` and its patch number 7.
+fn split_version(version: &str) -> Option<(&str, u32)> {
+    let (series, patch) = version.rsplit_once('.')?;
+    Some((series, patch.parse().ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead as _, BufReader, Write as _};
+    use std::net::TcpListener;
+
+    use super::*;
+
+    fn build_info(version: &str) -> String {
+        format!("rumormill_build_info{{version=\"{version}\"}} 1\n")
+    }
+
+    /// Starts a server that has these metrics and no other route, and returns a client for it.
+    fn serve_only_metrics(metrics: String) -> NodeClient {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let client = NodeClient::new(listener.local_addr().unwrap());
+        std::thread::spawn(move || {
+            for mut stream in listener.incoming().flatten() {
+                let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+                let head: String = lines.take_while(|line| !line.is_empty()).collect();
+                let (status, body) = if head.starts_with("GET /metrics") {
+                    ("200 OK", metrics.as_str())
+                } else {
+                    ("404 Not Found", "this is not a route\n")
+                };
+                let _ = write!(stream, "HTTP/1.1 {status}\r\nconnection: close\r\n\r\n{body}");
+            }
+        });
+        client
+    }
+
+    #[test]
+    fn only_releases_before_the_previous_one_are_too_old() {
+        assert_eq!(find_old_release(&build_info("0.1.9"), "0.1.11"), Some("0.1.9"));
+        for version in ["0.1.10", "0.1.11", "0.1.13", "0.2.0", "unknown"] {
+            assert_eq!(find_old_release(&build_info(version), "0.1.11"), None, "{version}");
+        }
+        assert_eq!(find_old_release("permission denied\n", "0.1.11"), None);
+    }
+
+    #[test]
+    fn commands_blame_a_missing_route_on_the_release_only_if_it_is_too_old() {
+        for (metrics, expected) in [
+            ("rumormill_members 3\n".to_owned(), "0.1.3 or earlier, which is too old"),
+            (build_info("0.1.5"), "0.1.5, which is too old"),
+            (build_info(OWN_VERSION), "is not a route"),
+        ] {
+            let client = serve_only_metrics(metrics);
+            let doctor = crate::doctor::run(&client, &mut Vec::new());
+            for error in [client.members().err(), client.keys().err(), doctor.err()] {
+                let text = error.unwrap().to_string();
+                assert!(text.contains(expected), "{text}");
+            }
+        }
+    }
+}
