@@ -216,20 +216,51 @@ def interrupted(context):
                 expect(sorted(redis.call("KEYS", "*")) == [b"m/0", b"m/8"], "a temporary key is left")
 
 
-def older_release(context):
-    """A backup through a server of 0.1.5 is whole, or says that it is not. WATCH works under a leader of 0.1.5."""
+def previous_release(context):
+    """In a cell of two releases, WATCH works under either leader, and each program restores the other's backup."""
     if not context.args.released:
         skip("--released names no program")
-    cell, file = context.cell(), context.folder / "backup.json"
+    cell = context.cell()
     cell["a"].program = cell["b"].program = context.args.released
-    old, new = cell.start().transfer_leadership("a"), cell["c"]
+    cell.start()
+
+    def operate_with(program, server, action, file):
+        command = context.spawn(f"{action}-{server.name}", program, "cell", action, file, "--http", server.http_address)
+        expect(command.wait(COMMAND_TIMEOUT_S) == 0, f"the {action} fails:", command.log())
+
+    for leader, follower in ((cell["a"], cell["c"]), (cell["c"], cell["a"])):
+        cell.transfer_leadership(leader.name)
+        transaction = [["MULTI"], ["SET", "taken", "1"], ["EXEC"]]
+        with follower.redis() as redis, leader.redis() as other:
+            replies = redis.pipeline([["WATCH", "free"], *transaction])
+            expect(replies[-1] == ["OK"], f"{leader.name} refuses a transaction that watches a missing key:", replies)
+            redis.call("WATCH", "free")
+            other.call("SET", "free", "1")
+            other.call("DEL", "free")
+            replies = redis.pipeline(transaction)
+            expect(replies[-1] is None, f"{leader.name} overlooks that a watched key has come and gone:", replies)
+
+        file = context.folder / f"{follower.name}.json"
+        with moving_job(leader) as last_turn:
+            earliest = last_turn()
+            operate_with(leader.program, follower, "backup", file)
+        with empty_server(context, f"restored-{follower.name}") as restored:
+            operate_with(follower.program, restored, "restore", file)
+            check_turn(restored, earliest, last_turn())
+
+
+def older_release(context):
+    """A backup through a server of 0.1.5, which cannot send one snapshot, is whole, or says that it is not."""
+    if not context.args.older:
+        skip("--older names no program")
+    cell, file = context.cell(), context.folder / "backup.json"
+    for server in cell:
+        server.program = context.args.older
+    old = cell.start().transfer_leadership("a")
 
     def back_up(*flags):
         return context.cli("cell", "backup", file, "--http", old.http_address, *flags, timeout=COMMAND_TIMEOUT_S)
 
-    with new.redis() as redis:
-        replies = redis.pipeline([["WATCH", "free"], ["MULTI"], ["SET", "taken", "1"], ["EXEC"]])
-        expect(replies[-1] == ["OK"], "an older leader refuses a transaction that watches a missing key:", replies)
     with moving_job(old):
         for _ in range(10):
             summary = json.loads(back_up("--format", "json").stdout)
@@ -248,22 +279,20 @@ def older_release(context):
             output = back_up(*flags)
             expect(not output.ok and "keep changing" in output.stderr, "a torn backup counts as whole:", output.text)
         earliest = last_turn()
-        operate(new, "backup", context.folder / "upgraded.json")
     expect(json.loads(back_up("--format", "json").stdout)["one_moment"], "a quiet cell has no backup of one moment")
-    for name, program, path in (("new", context.args.released, "upgraded.json"), ("old", context.program, file)):
-        with empty_server(context, name) as restored:
-            command = [program, "cell", "restore", context.folder / path, "--http", restored.http_address]
-            expect(context.spawn(f"restore-{name}", *command).wait(COMMAND_TIMEOUT_S) == 0, "a backup does not restore")
-            check_turn(restored, earliest, last_turn())
-            filling.check(restored)
+    with empty_server(context, "large") as restored:
+        operate(restored, "restore", file)
+        check_turn(restored, earliest, last_turn())
+        filling.check(restored)
 
 
 def add_arguments(parser):
     parser.add_argument("--mib", type=int, default=6, help="the size of the cell in one-moment, at least 4")
     parser.add_argument("--value-kib", type=int, default=64, help="the size of each value")
     parser.add_argument("--count", type=int, default=3, help="the number of backups in one-moment")
-    parser.add_argument("--released", type=os.path.abspath, help="the program of release 0.1.5")
+    parser.add_argument("--released", type=os.path.abspath, help="the program of the previous release")
+    parser.add_argument("--older", type=os.path.abspath, help="the program of release 0.1.5")
 
 
 if __name__ == "__main__":
-    main(one_moment, interrupted, older_release, add_arguments=add_arguments)
+    main(one_moment, interrupted, previous_release, older_release, add_arguments=add_arguments)

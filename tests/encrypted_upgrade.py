@@ -86,7 +86,7 @@ def encryptions(server: Node) -> set[str]:
 
 
 def one_cell(context: Context) -> None:
-    """Three servers are upgraded one by one. One is rolled back on the way, before the cell raises its log format."""
+    """Three servers are upgraded one by one. One is rolled back on the way, before the cell may raise its log format."""
     old, new = context.args.released, context.program
     cell = Cell(old, context.folder, flags=key_flags(context)).start()
     a, b, c = cell
@@ -98,7 +98,7 @@ def one_cell(context: Context) -> None:
         for server, program in (b, new), (a, old), (c, new), (a, new):
             replace(server, program)
             wait_for_writes()
-        # The cell now raises its log format, which the release cannot open. The upgraded server must reopen its files.
+        # If this program has a newer log format, the cell now raises it. The upgraded server must reopen its files.
         replace(b, new)
         wait_for_writes()
         # Only a leader is sure to connect to all other servers.

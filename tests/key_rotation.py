@@ -1,7 +1,6 @@
 #!/usr/bin/env python3
 """The key rotation of docs/how-to/encryption.md works at nodes and cells, under load and across restarts."""
 
-import argparse
 import re
 import threading
 from collections.abc import Callable, Iterator, Sequence
@@ -206,7 +205,7 @@ def read_only_files(context: Context) -> None:
 
 
 def members_that_cannot_follow(context: Context) -> None:
-    """A chat or an older server stops the rotation before anybody is cut off."""
+    """A chat or a server with fixed keys stops the rotation before anybody is cut off."""
     old, new = Key(context, "old"), Key(context, "new")
 
     def key_flag(name: str) -> list[str | Path]:
@@ -215,16 +214,8 @@ def members_that_cannot_follow(context: Context) -> None:
     cell = context.cell(["a"], flags=key_flag("a")).start()
     node = context.node("n", *key_flag("n"), join=[cell["a"]])
     members = [cell["a"], node]
-    if context.args.released:
-        older: Node = cell.add("older")
-        older.program, older.flags = context.args.released, key_flag("older")
-        cell.start()
-        expect_refusal(cell["a"], ["use", new.fingerprint], "keys install")
-        refused = context.cli("keys", "install", new.path, "--http", older.http_address)
-        expect(not refused.ok and "too old" in refused.stderr, "the older server answers:", refused)
-    else:
-        # A server of 0.1.3 has this tag, but not the one that announces key rotation.
-        older = context.node("older", "--tag", "coord-port=1", *key_flag("older"), join=[node])
+    # A server that another program embeds has this tag, but not the one that announces key rotation.
+    context.node("embedded", "--tag", "coord-port=1", *key_flag("embedded"), join=[node])
     chat = ["chat", "--group", "g", "--name", "talker", "--stay", "--expect", "9", "--join", node.gossip_address]
     context.spawn("talker", context.program, *chat, "--bind", f"127.0.0.1:{free_port()}", *key_flag("talker"))
 
@@ -232,11 +223,11 @@ def members_that_cannot_follow(context: Context) -> None:
         # Removing the unused key is harmless if the member does not know of the two yet.
         take_step(member, "install", new.path)
         refusal = member.cli("keys", "remove", new.fingerprint).stderr
-        return "older" in refusal and "talker" in refusal
+        return "embedded" in refusal and "talker" in refusal
 
     for member in members:
         wait_until(lambda member=member: is_refused_for_both(member), f"{member.name} names both members")
-        expect_refusal(member, ["use", new.fingerprint], "older", "talker", "--force")
+        expect_refusal(member, ["use", new.fingerprint], "embedded", "talker", "--force")
         expect(fingerprints(member) == [old.fingerprint, new.fingerprint], f"{member.name} has changed its keys")
     wait_until(lambda: node.put("/v1/kv/k", "v").ok, "the node still reaches the cell")
     for member in members:
@@ -285,12 +276,6 @@ def from_serf(context: Context) -> None:
         expect(fingerprints(member) == [new.fingerprint], f"{member.name} has other keys:", fingerprints(member))
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument(
-        "--released", type=Path, help="the program of 0.1.3, as the older server in place of a stand-in"
-    )
-
-
 if __name__ == "__main__":
     main(
         under_load,
@@ -298,5 +283,4 @@ if __name__ == "__main__":
         members_that_cannot_follow,
         access_at_a_server,
         from_serf,
-        add_arguments=add_arguments,
     )

@@ -67,21 +67,27 @@ step_release() {
 
 RELEASED_KV=$CACHE/kv-demo-${RELEASES[0]}
 
-# Builds the program of the latest release without the lab, once on each machine.
-step_released_program() {
-    local sources=$OUT/release
-    if [ -x "$RELEASED_KV" ]; then return; fi
+# Builds the program of a release without the lab, once on each machine.
+build_release() { # COMMIT
+    local commit=$1
+    local sources=$OUT/release-$commit program=$CACHE/kv-demo-$commit
+    if [ -x "$program" ]; then return; fi
     needs history
     mkdir -p "$sources" "$CACHE"
-    git archive "${RELEASES[0]}" | tar -x -C "$sources"
+    git archive "$commit" | tar -x -C "$sources"
     # Optimising our crates would take most of the build's time, and the upgrade tests put little load on them.
     sed -i '/^\[profile\.dev\.package\]/,/^\[/{/^rumormill/d}' "$sources/Cargo.toml"
     # With its own target directory, the build neither waits for other builds nor replaces the program under test.
     CARGO_PROFILE_DEV_DEBUG=0 cargo build --locked --manifest-path "$sources/Cargo.toml" --target-dir "$sources/target" \
         --package kv-demo --bin kv-demo --no-default-features
-    cp "$sources/target/debug/kv-demo" "$RELEASED_KV.new"
-    mv "$RELEASED_KV.new" "$RELEASED_KV"
+    cp "$sources/target/debug/kv-demo" "$program.new"
+    mv "$program.new" "$program"
     rm -r "$sources"
+}
+
+# Builds the program of the latest release.
+step_released_program() {
+    build_release "${RELEASES[0]}"
 }
 
 # Adds files of the latest release to the tests of old formats. It runs only by name, once after each release.
