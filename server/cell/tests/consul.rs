@@ -42,9 +42,9 @@ fn as_consul_does_it(one: &Server, other: &Server) {
     let locks = (0..128).map(lock).collect::<Vec<_>>().join(",");
     assert_eq!(one.ask("PUT", "txn", &format!("[{locks}]")).status, 200);
 
-    // The caller of `destroy` may not be the session's client, unless it is `rumormill-lock`.
+    // The caller of `destroy` may not be the session's client, whichever HTTP library it uses.
     let end = format!("session/destroy/{a}");
-    assert_eq!(one.ask_with("PUT", &end, "", &[("user-agent", "curl")]).body, "true");
+    assert_eq!(one.ask_with("PUT", &end, "", &[("user-agent", "ureq/3.1.2")]).body, "true");
     assert_eq!(one.ask("PUT", &format!("kv/lock/1?acquire={b}"), "").body, "false");
     let path = format!("kv/lock/1?acquire={b}&wait-in-line=10s");
     assert_eq!(one.ask("PUT", &path, "").body, "true");

@@ -106,7 +106,7 @@ pub(super) fn check(
 
 /// Returns the headers that identify the client, to be copied into a forwarded request.
 pub(super) fn credentials(headers: &HeaderMap) -> HeaderMap {
-    let kept = [CONSUL_TOKEN, header::AUTHORIZATION, header::USER_AGENT];
+    let kept = [CONSUL_TOKEN, header::AUTHORIZATION];
     kept.into_iter().filter_map(|name| Some((name.clone(), headers.get(name)?.clone()))).collect()
 }
 

@@ -6,8 +6,6 @@
 use core::time::Duration;
 
 use axum::http::StatusCode;
-use axum::http::header::USER_AGENT;
-use axum::http::request::Parts;
 use axum::response::Response;
 use bytes::Bytes;
 use rumormill_host::consul::json;
@@ -286,23 +284,13 @@ pub(super) async fn create(mut request: ApiRequest<'_>) -> Result<Response, Http
     }
 }
 
-/// Returns whether the request comes from an earlier release of the client library `rumormill-lock`.
-///
-/// Those releases do not send `?at-once`. It is safe to skip the lock delay for them anyway, because they only destroy
-/// their own sessions, and only after finishing their work.
-fn is_legacy_client(head: &Parts) -> bool {
-    let agent = head.headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok());
-    agent.is_some_and(|agent| agent.starts_with("ureq/"))
-}
-
 /// Destroys a session. Succeeds even if the session does not exist.
 ///
 /// As in Consul, the lock delay applies, unless the request has `?at-once`. The delay is needed because someone else
 /// may destroy the session while its owner is still working under the lock.
 pub(super) async fn destroy(request: ApiRequest<'_>) -> Result<Response, HttpError> {
     let (handle, client) = (&request.api.handle, request.client);
-    let at_once = request.params(&["at-once"])?.boolean("at-once")? == Some(true)
-        || is_legacy_client(request.head);
+    let at_once = request.params(&["at-once"])?.boolean("at-once")? == Some(true);
     let id = session_in_path(&request)?;
     client.require_session(handle, id).await?;
     if client.is_audited() {
