@@ -189,3 +189,32 @@ fn a_node_that_is_cut_off_answers_at_once_until_a_server_responds() {
         (ask(node.http, "GET /v1/kv/k?raw", "") == (200, "v".to_owned())).then_some(())
     });
 }
+
+#[test]
+fn a_client_that_waits_for_a_lock_does_not_fail_the_transactions_of_others() {
+    let dir = Dir::new("retry-waiter");
+    let cell = Cell::start(&dir);
+    let node = Node::start(&dir, "n", &["--cell", &cell.http.to_string()]);
+    let put = |path: &str, body: &str| ask(node.http, &format!("PUT /v1/{path}"), body);
+    wait_for("the cell serves", || (put("kv/large", &"v".repeat(500_000)).0 == 200).then_some(()));
+    let [holder, waiter] = [(); 2].map(|()| {
+        let created: serde_json::Value = put("session/create", "{}").1.parse().unwrap();
+        created["ID"].as_str().unwrap().to_owned()
+    });
+    assert_eq!(put(&format!("kv/lock?acquire={holder}"), "").1, "true");
+    let mut waiting = connect(node.http);
+    let request = format_request(&format!("PUT /v1/kv/lock?acquire={waiter}&wait-in-line=5m"), "");
+    waiting.get_mut().write_all(request.as_bytes()).unwrap();
+    wait_for("the waiter is queued", || {
+        cell.ask("locks").to_string().contains(&waiter).then_some(())
+    });
+
+    // Together, the replies exceed the 8 MiB that a cell stores for one client ID.
+    let steps = r#"[{"KV":{"Verb":"get","Key":"large"}},{"KV":{"Verb":"set","Key":"small"}}]"#;
+    for _ in 0..20 {
+        let (status, text) = put("txn", steps);
+        assert_eq!(status, 200, "{text}");
+    }
+    put(&format!("kv/lock?release={holder}"), "");
+    assert!(read_message(&mut waiting).unwrap().ends_with("true"));
+}

@@ -72,6 +72,8 @@ pub(super) struct Retry {
     streamed_body: Option<Body>,
     /// The datacentre that the request names.
     datacenter: Option<String>,
+    /// Whether a server may hold the write for long: until a lock is free, or until gossip lists a new session's node.
+    may_wait: bool,
     has_client_ticket: bool,
     ticket: Option<IssuedTicket>,
     /// Number of attempts with the current ticket that a server may have received.
@@ -91,7 +93,7 @@ impl Retry {
                 (read_body(body).await?, None)
             }
         };
-        let params = QueryParams::pick(head.uri.query(), &["dc", "ticket"]);
+        let params = QueryParams::pick(head.uri.query(), &["dc", "ticket", "wait-in-line"]);
         // The server refuses a repeated `dc`.
         let datacenter = params.text("dc").ok().flatten().filter(|name| !name.is_empty());
         Ok(Self {
@@ -99,6 +101,8 @@ impl Retry {
             kept_body,
             streamed_body,
             datacenter,
+            may_wait: params.has("wait-in-line")
+                || head.uri.path().starts_with("/v1/session/create"),
             has_client_ticket: params.has("ticket"),
             ticket: None,
             copies: 0,
@@ -124,7 +128,7 @@ impl Retry {
         choice: &CellChoice,
     ) -> Option<Body> {
         if self.kind == RequestKind::Deduplicated && self.copies == 0 {
-            self.ticket = choice.tickets.issue(server, self.datacenter.as_deref());
+            self.ticket = choice.tickets.issue(server, self.datacenter.as_deref(), self.may_wait);
         } else if self.ticket.is_some() && !choice.tickets.are_accepted_by(server) {
             return None;
         }
