@@ -156,10 +156,11 @@ def one_moment(context):
 
 
 @contextlib.contextmanager
-def limited_link(server, *, upload=None, download=None):
+def limited_link(server, *, upload=None, download=None, delay=None):
     """Yields the address of a proxy to a server, and an event that is set when the proxy has reached a limit in bytes.
 
-    Beyond `upload`, the proxy passes on nothing more. Beyond `download`, it closes the connection.
+    Beyond `upload`, the proxy passes on nothing more, or waits `delay` seconds before each piece if that is given.
+    Beyond `download`, it closes the connection.
     """
     reached, left = threading.Event(), {"up": upload, "down": download}
 
@@ -170,9 +171,11 @@ def limited_link(server, *, upload=None, download=None):
                     left[direction] -= len(data)
                     if left[direction] < 0:
                         reached.set()
-                        if direction == "up":
+                        if direction == "down":
+                            break
+                        if delay is None:
                             return
-                        break
+                        time.sleep(delay)
                 target.sendall(data)
             target.shutdown(socket.SHUT_RDWR)
 
@@ -214,6 +217,18 @@ def interrupted(context):
             filling.check(server)
             with server.redis() as redis:
                 expect(sorted(redis.call("KEYS", "*")) == [b"m/0", b"m/8"], "a temporary key is left")
+    # Over a link that is only slow, the interrupted restore itself deletes the value that it was building.
+    with empty_server(context, "slow") as server, server.redis() as redis:
+        for number in range(100):
+            redis.call("HSET", "large", f"field{number}", "x" * 60_000)
+        operate(server, "backup", file)
+        redis.call("DEL", "large")
+        with limited_link(server, upload=0, delay=0.05) as (address, _):
+            restore = context.spawn("restore-slow", context.program, "cell", "restore", file, "--http", address)
+            wait_until(lambda: redis.call("KEYS", "being restored: *"), "the restore builds a large value")
+            restore.send_signal(signal.SIGINT)
+            expect(restore.wait() != 0, "an interrupted restore has succeeded")
+        expect(not redis.call("KEYS", "*"), "an interrupted restore has left its temporary key")
 
 
 def older_release(context):

@@ -91,6 +91,9 @@ impl KeyClient for KeyRestorer<'_> {
     }
 
     fn change(&mut self, steps: &[KeyChange]) -> Result<Result<u64, ChangeFailure>, ClientError> {
+        if self.progress.is_interrupted() {
+            self.progress.exit_interrupted();
+        }
         let len =
             |step: &KeyChange| step.key.len() + step.to.as_ref().map_or(0, |to| to.value.len());
         self.progress.on_write(steps.iter().map(len).sum());

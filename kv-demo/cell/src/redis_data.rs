@@ -4,7 +4,7 @@ use std::io;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use rumormill_coord::restore::{DataClient, Dataset, KeyVersion};
+use rumormill_coord::restore::{DataClient, Dataset, KeyVersion, encode_cleanup};
 use rumormill_host::refusal_code::RefusalCode;
 use rumormill_lock::ClientError;
 use rumormill_lock::blocking::Client;
@@ -97,6 +97,23 @@ impl DataRestorer<'_> {
         let stats: Value = operate::parse(&self.client.get_path("redis")?)?;
         stats["BehindMs"].as_i64().ok_or(ClientError::NoCell)
     }
+
+    fn send_part(
+        &self,
+        keys: &[KeyVersion],
+        writes: &[u8],
+    ) -> Result<Result<u64, String>, ClientError> {
+        let keys = keys
+            .iter()
+            .map(|KeyVersion { db, key, changed }| (db, BASE64_STANDARD.encode(key), changed));
+        let keys: Vec<_> = keys.collect();
+        let body = json!({ "keys": keys, "writes": BASE64_STANDARD.encode(writes) }).to_string();
+        match self.client.ask_path("PUT", PATH, &body) {
+            Ok(text) => text.trim().parse().map(Ok).map_err(|_| ClientError::NoCell),
+            Err(ClientError::Refused { why, .. }) => Ok(Err(why)),
+            Err(error) => Err(error),
+        }
+    }
 }
 
 impl DataClient for DataRestorer<'_> {
@@ -113,16 +130,17 @@ impl DataClient for DataRestorer<'_> {
         keys: &[KeyVersion],
         writes: &[u8],
     ) -> Result<Result<u64, String>, ClientError> {
-        self.progress.on_write(writes.len());
-        let keys = keys
-            .iter()
-            .map(|KeyVersion { db, key, changed }| (db, BASE64_STANDARD.encode(key), changed));
-        let keys: Vec<_> = keys.collect();
-        let body = json!({ "keys": keys, "writes": BASE64_STANDARD.encode(writes) }).to_string();
-        match self.client.ask_path("PUT", PATH, &body) {
-            Ok(text) => text.trim().parse().map(Ok).map_err(|_| ClientError::NoCell),
-            Err(ClientError::Refused { why, .. }) => Ok(Err(why)),
-            Err(error) => Err(error),
+        if self.progress.is_interrupted() {
+            // If a large value is half built, this part names its temporary key with the current version.
+            for key in keys {
+                if let Some(write) = encode_cleanup(key) {
+                    // If this request fails, the key still expires.
+                    let _ = self.send_part(std::slice::from_ref(key), &write);
+                }
+            }
+            self.progress.exit_interrupted();
         }
+        self.progress.on_write(writes.len());
+        self.send_part(keys, writes)
     }
 }

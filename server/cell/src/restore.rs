@@ -11,6 +11,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use thiserror::Error;
 
+#[doc(hidden)]
+pub use self::data::encode_cleanup;
 pub use self::data::{DataClient, DataRestore};
 use crate::command::SessionId;
 #[allow(deprecated, reason = "programs of earlier versions use it")]

@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use kv_config::signals;
 use kv_config::terminal::tell;
@@ -13,6 +14,8 @@ use crate::lock::EXIT_INTERRUPTED;
 const REPORTED_FROM: u64 = 4 << 20;
 /// Number of lines for a transfer of the expected size.
 const LINES: u64 = 10;
+/// Maximum time that an interrupted restore gets to finish its request and to delete its temporary key.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Counts the bytes of a transfer, and prints a line at the start and after each tenth.
 #[derive(Debug)]
@@ -43,30 +46,66 @@ impl Progress {
 #[derive(Debug)]
 pub(crate) struct RestoreProgress {
     progress: Progress,
-    /// The sentence that a signal prints. The signal's handler keeps the lock, so no first write can begin after it has looked.
-    outcome: Arc<Mutex<&'static str>>,
+    state: Arc<Mutex<RestoreState>>,
 }
 
-fn lock<T>(outcome: &Mutex<T>) -> MutexGuard<'_, T> {
-    outcome.lock().unwrap_or_else(PoisonError::into_inner)
+/// The state that a restore shares with the handler of the termination signals.
+#[derive(Debug, Default)]
+struct RestoreState {
+    stage: RestoreStage,
+    is_interrupted: bool,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+enum RestoreStage {
+    #[default]
+    Reading,
+    Writing,
+    Complete,
+}
+
+impl RestoreState {
+    /// Reports the outcome, and exits. The caller holds the lock, so no first write can begin after the report.
+    fn exit(&self) -> ! {
+        let outcome = match self.stage {
+            RestoreStage::Reading => "Nothing was restored",
+            RestoreStage::Writing => {
+                "The restore is partial: run the same command again to complete it"
+            }
+            RestoreStage::Complete => "The restore is complete",
+        };
+        tell(format_args!("kv-demo: interrupted. {outcome}"));
+        std::process::exit(EXIT_INTERRUPTED);
+    }
+}
+
+fn lock(state: &Mutex<RestoreState>) -> MutexGuard<'_, RestoreState> {
+    state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl RestoreProgress {
     /// Takes over the termination signals of the process.
     pub(super) fn start() -> io::Result<Self> {
-        let outcome = Arc::new(Mutex::new("Nothing was restored"));
-        let signalled = Arc::clone(&outcome);
+        let state = Arc::default();
+        let signalled = Arc::clone(&state);
         signals::on_end(move || {
-            let outcome = lock(&signalled);
-            tell(format_args!("kv-demo: interrupted. {outcome}"));
-            std::process::exit(EXIT_INTERRUPTED);
+            let mut state = lock(&signalled);
+            if state.stage != RestoreStage::Writing {
+                state.exit();
+            }
+            // The restore cleans up and exits before its next write. A deletion from this thread could overtake the
+            // request that creates the temporary key, so we exit here only if the cell does not respond.
+            state.is_interrupted = true;
+            drop(state);
+            std::thread::sleep(CLEANUP_TIMEOUT);
+            lock(&signalled).exit();
         })?;
         let describe = |done, expected| {
             format!(
                 "restored {done} of at most {expected} MiB; the restore is partial until this command succeeds"
             )
         };
-        Ok(Self { progress: Progress::new(0, describe), outcome })
+        Ok(Self { progress: Progress::new(0, describe), state })
     }
 
     /// Sets the size in bytes of all names and values in the backup.
@@ -74,14 +113,28 @@ impl RestoreProgress {
         self.progress.expected = len as u64;
     }
 
+    /// Returns whether a termination signal has arrived. Check this before each write, and call
+    /// [`exit_interrupted`](Self::exit_interrupted) after cleaning up.
+    pub(crate) fn is_interrupted(&self) -> bool {
+        lock(&self.state).is_interrupted
+    }
+
+    /// Reports how far the restore has come, and ends the process.
+    pub(crate) fn exit_interrupted(&self) -> ! {
+        lock(&self.state).exit()
+    }
+
     /// Must be called before each request that writes, with the size in bytes of its names and values.
     pub(crate) fn on_write(&self, len: usize) {
-        *lock(&self.outcome) = "The restore is partial: run the same command again to complete it";
+        lock(&self.state).stage = RestoreStage::Writing;
         self.progress.advance(len);
     }
 
     /// Records that the whole backup is restored.
     pub(super) fn finish(&self) {
-        *lock(&self.outcome) = "The restore is complete";
+        lock(&self.state).stage = RestoreStage::Complete;
+        if self.is_interrupted() {
+            self.exit_interrupted();
+        }
     }
 }

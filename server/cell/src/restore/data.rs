@@ -3,6 +3,9 @@
 //! The client first reads the cell's current data. It then writes the backup in parts, and each part succeeds only if
 //! its keys are unchanged since that read. If a part fails, the client reverts the earlier parts. A value that is too
 //! large for one part is built under a temporary key, and then replaces the old value atomically.
+//!
+//! A temporary key counts towards the cell's memory limit, so a forgotten one can make the cell refuse the writes of all
+//! clients. A restore that fails therefore deletes its temporary key.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +20,7 @@ const PART_LEN: usize = 256 << 10;
 const PART_KEYS: usize = 4_096;
 /// Prefix of the temporary name under which a large value is built.
 const TEMPORARY_PREFIX: &[u8] = b"being restored: ";
-/// Time after which a temporary key expires if the restore is not completed.
+/// Time after which a temporary key expires if the restore is killed, or can no longer reach the cell.
 const TEMPORARY_TTL_MS: u64 = 600_000;
 /// Number of retries after a failure that other clients may have caused.
 const RETRIES: usize = 3;
@@ -121,6 +124,14 @@ impl DataRestore {
         let mut tries = 0..RETRIES;
         loop {
             let (now, now_ms) = cell.read().map_err(RestoreError::Silent)?;
+            let mut copier = KeyCopier { cell, current: &now, now_ms };
+            // A temporary key is still there if a lost response has hidden its version from us, or if an earlier run
+            // was killed. The old values may need its memory.
+            for version in &self.missing {
+                copier
+                    .delete_temporary(copier.temporary_for(version))
+                    .map_err(RestoreError::Silent)?;
+            }
             let others: BTreeSet<_> = self
                 .backup
                 .missing_in(&now, now_ms)
@@ -131,7 +142,7 @@ impl DataRestore {
             let mut ours: Vec<_> = self.missing.iter().filter(is_ours).cloned().collect();
             // New keys are deleted first, to free memory for the others.
             ours.sort_by_key(|version| version.changed > 0);
-            let put = KeyCopier { cell, current: &now, now_ms }.put_all(&self.before, &ours);
+            let put = copier.put_all(&self.before, &ours);
             match put.map_err(RestoreError::Silent)? {
                 Ok(()) => return Ok(()),
                 Err((key, why)) if tries.next().is_none() => {
@@ -147,6 +158,20 @@ fn name(key: &[u8]) -> String {
     String::from_utf8_lossy(key).into_owned()
 }
 
+/// Returns the write that deletes a key, if `version` is that of a temporary key which exists.
+///
+/// A [`DataClient`] that abandons a restore must send this write instead of the next part.
+#[must_use]
+pub fn encode_cleanup(version: &KeyVersion) -> Option<Vec<u8>> {
+    if version.changed == 0 || !version.key.starts_with(TEMPORARY_PREFIX) {
+        return None;
+    }
+    let mut write = Vec::new();
+    Write::Key { db: version.db, key: version.key.clone(), change: Change::Delete }
+        .encode(&mut write);
+    Some(write)
+}
+
 /// Copies keys of a dataset to the cell, unless they have changed since the cell was read.
 struct KeyCopier<'a, D> {
     cell: &'a mut D,
@@ -158,6 +183,20 @@ struct KeyCopier<'a, D> {
 impl<D: DataClient> KeyCopier<'_, D> {
     fn version(&self, db: u8, key: Bytes) -> KeyVersion {
         KeyVersion { db, changed: self.current.changed(db, &key, self.now_ms), key }
+    }
+
+    /// Returns the temporary key under which a large value for `target` is built.
+    fn temporary_for(&self, target: &KeyVersion) -> KeyVersion {
+        self.version(target.db, [TEMPORARY_PREFIX, &target.key].concat().into())
+    }
+
+    /// Deletes a temporary key if it still has this version.
+    fn delete_temporary(&mut self, temporary: KeyVersion) -> Result<(), D::NoResponse> {
+        if let Some(write) = encode_cleanup(&temporary) {
+            // A refusal is no error, because another restore may have taken the key over.
+            let _ = self.cell.put(&[temporary], &write)?;
+        }
+        Ok(())
     }
 
     /// Copies keys from `from`, and deletes keys that are missing there.
@@ -198,7 +237,7 @@ impl<D: DataClient> KeyCopier<'_, D> {
     ) -> Result<Result<(), FailedKey>, D::NoResponse> {
         let (db, key) = (version.db, version.key.clone());
         let change = |key: &Bytes, change| Write::Key { db, key: key.clone(), change };
-        let mut temporary = self.version(db, [TEMPORARY_PREFIX, &key].concat().into());
+        let mut temporary = self.temporary_for(&version);
         let expiry = change(&temporary.key, Change::Ends(self.now_ms + TEMPORARY_TTL_MS));
         let (mut writes, mut ends) = (Vec::new(), 0);
         let mut value = value.into_iter().peekable();
@@ -212,7 +251,10 @@ impl<D: DataClient> KeyCopier<'_, D> {
                 expiry.encode(&mut writes);
                 match self.put(&[temporary.clone()], &writes)? {
                     Ok(changed) => temporary.changed = changed,
-                    Err((_, why)) => return Ok(Err((key, why))),
+                    Err((_, why)) => {
+                        self.delete_temporary(temporary)?;
+                        return Ok(Err((key, why)));
+                    }
                 }
                 writes.clear();
             }
@@ -221,7 +263,11 @@ impl<D: DataClient> KeyCopier<'_, D> {
         change(&key, take).encode(&mut writes);
         change(&key, Change::Ends(ends)).encode(&mut writes);
         change(&temporary.key, Change::Delete).encode(&mut writes);
-        Ok(self.put(&[version, temporary], &writes)?.map(drop))
+        let renamed = self.put(&[version, temporary.clone()], &writes)?;
+        if renamed.is_err() {
+            self.delete_temporary(temporary)?;
+        }
+        Ok(renamed.map(drop))
     }
 
     fn put(
@@ -251,6 +297,8 @@ mod tests {
         disturbed_at: Option<(usize, &'static str)>,
         /// The response to this part is lost, so that a retry is refused.
         lost_at: usize,
+        /// Size in bytes above which the data must not grow any further.
+        memory_max: Option<usize>,
     }
 
     const NOW_MS: u64 = 5;
@@ -290,7 +338,14 @@ mod tests {
                 return Ok(Err("changed".to_owned()));
             }
             let mut ctx = Context { now_ms: NOW_MS, ..Context::default() };
-            match restore_key(&mut self.dataset, &mut ctx, Bytes::copy_from_slice(writes)) {
+            let before = self.dataset.clone();
+            let reply = restore_key(&mut self.dataset, &mut ctx, Bytes::copy_from_slice(writes));
+            let is_full = self.memory_max.is_some_and(|max| before.bytes() > max);
+            if is_full && self.dataset.bytes() > before.bytes() {
+                self.dataset = before;
+                return Ok(Err("OOM".to_owned()));
+            }
+            match reply {
                 Reply::Number(_) if self.parts == self.lost_at => Ok(Err("changed".to_owned())),
                 Reply::Number(number) => Ok(Ok(number.cast_unsigned())),
                 other => panic!("{other:?}"),
@@ -356,11 +411,21 @@ mod tests {
             if done.is_err() {
                 refused += 1;
                 assert_eq!(before.missing_in(&cell.dataset, NOW_MS).count(), 0, "{part}");
-                let mut more = cell.dataset.missing_in(&before, NOW_MS);
-                assert!(more.all(|version| version.key.starts_with(TEMPORARY_PREFIX)), "{part}");
+                assert_eq!(cell.dataset.missing_in(&before, NOW_MS).count(), 0, "{part}");
             }
         }
         assert!(refused > 0);
+    }
+
+    #[test]
+    fn a_restore_that_does_not_fit_leaves_nothing_behind_whichever_response_is_lost() {
+        for lost_at in 0..=12 {
+            let mut cell =
+                TestClient { lost_at, memory_max: Some(10_000), ..TestClient::with(&["set c 4"]) };
+            let plan = DataRestore::new(&mut cell, backup(), true).unwrap();
+            assert!(matches!(plan.restore(&mut cell), Err(RestoreError::Refused { .. })));
+            assert_eq!(cell.dataset.missing_in(&plan.before, NOW_MS).count(), 0, "{lost_at}");
+        }
     }
 
     #[test]
