@@ -335,6 +335,7 @@ impl NodeArgs {
         extra.leave_timeout = self.leave_timeout.map(|ms| Duration::from_millis(ms.into()));
         extra.tombstone_time = self.tombstone_time;
         extra.tombstone_memory = self.tombstone_memory;
+        extra.more_cell_servers = self.offer.cell_servers().skip(1).collect();
         extra.cell_requires_tls = self.offer.is_cell_https();
         extra
     }

@@ -17,7 +17,7 @@ use super::HTTP_DEFAULT;
 use super::client::format;
 use super::node_addr::{choose_node, quick_client};
 use super::tls::CellTlsArgs;
-use super::values::{self, Scheme};
+use super::values::{self, Listed, Scheme};
 #[cfg(target_os = "linux")]
 use crate::run::Part;
 use crate::run::{Run, RunError};
@@ -37,22 +37,27 @@ pub(crate) struct OfferArgs {
     /// much of its traffic, as long as another instance passes
     #[arg(long)]
     pub(super) list_excluded: bool,
-    /// Address of a cell's server to which the node forwards requests of Consul's clients about keys, locks
-    /// and sessions. Servers that have joined the cluster are found without this flag. If the address begins
-    /// with https://, the node uses TLS for all servers of the cell
-    #[arg(long, value_name = "HOST:PORT", value_parser = values::http_url, env = "KV_DEMO_CELL")]
-    cell: Option<(Option<Scheme>, SeedAddr)>,
+    /// Addresses of a cell's servers to which the node forwards requests of Consul's clients about keys, locks
+    /// and sessions. Separate the addresses by commas, or repeat the flag. Servers that have joined the cluster are
+    /// found without this flag. If an address begins with https://, the node uses TLS for all servers of the cell
+    #[arg(long, value_name = "HOST:PORT,...", value_parser = values::http_urls, env = "KV_DEMO_CELL")]
+    cell: Vec<Listed<(Option<Scheme>, SeedAddr)>>,
     #[command(flatten)]
     pub(super) cell_tls: CellTlsArgs,
 }
 
 impl OfferArgs {
-    pub(super) const fn is_cell_https(&self) -> bool {
-        matches!(self.cell, Some((Some(Scheme::Https), _)))
+    pub(super) fn is_cell_https(&self) -> bool {
+        self.cell.iter().flat_map(|urls| &urls.0).any(|(scheme, _)| *scheme == Some(Scheme::Https))
+    }
+
+    /// Returns the servers in `--cell`, in the given order.
+    pub(super) fn cell_servers(&self) -> impl Iterator<Item = SeedAddr> {
+        self.cell.iter().flat_map(|urls| &urls.0).map(|(_, addr)| addr.clone())
     }
 
     pub(crate) fn config(&self) -> ServicesConfig {
-        let (folder, cell) = (self.services.clone(), self.cell.clone().map(|(_, addr)| addr));
+        let (folder, cell) = (self.services.clone(), self.cell_servers().next());
         ServicesConfig { folder, runs_scripts: self.script_checks, cell }
     }
 }

@@ -120,9 +120,15 @@ pub(crate) fn one_http_addr(text: &str) -> Result<SeedAddr, String> {
     }
 }
 
-/// Parses the HTTP address of a server, with its scheme.
-pub(crate) fn http_url(text: &str) -> Result<(Option<Scheme>, SeedAddr), String> {
-    Ok((Scheme::split(text).0, http_addr(text)?))
+/// Parses the HTTP addresses of one or more servers, each with its scheme.
+pub(crate) fn http_urls(text: &str) -> Result<Listed<(Option<Scheme>, SeedAddr)>, String> {
+    let read = |item: &str| http_addr(item).map(|addr| (Scheme::split(item).0, addr));
+    let urls = Listed::read(text, read)?;
+    // An unset variable in a script must not leave the choice of the cell to gossip.
+    if urls.0.is_empty() {
+        return Err("name at least one server, as HOST:PORT".to_owned());
+    }
+    Ok(urls)
 }
 
 #[cfg(test)]

@@ -89,6 +89,12 @@ impl Upstream {
         self.sender.is_ready()
     }
 
+    /// Waits until the connection can take another request, or has closed. In the latter case, the next request fails
+    /// without being sent.
+    pub async fn wait_until_idle(&mut self) {
+        let _ = self.sender.ready().await;
+    }
+
     /// Sends a client's request, and returns the response for that client.
     ///
     /// # Errors
@@ -157,6 +163,11 @@ impl Pool {
     /// Closes the idle connections to a server.
     pub fn forget(&self, addr: SocketAddr) {
         self.lock().retain(|it| it.upstream.addr != addr);
+    }
+
+    /// Closes all idle connections.
+    pub fn clear(&self) {
+        self.lock().clear();
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Pooled>> {

@@ -351,3 +351,21 @@ fn the_help_names_the_variables() {
     assert_eq!(help.kind(), ErrorKind::DisplayHelp);
     assert!(help.to_string().contains("[env: KV_DEMO_BIND]"), "{help}");
 }
+
+#[test]
+fn the_servers_of_a_cell_are_listed_in_flags_a_variable_or_a_file() {
+    let folder = Folder::new("cell-list");
+    let path = folder.file("a.toml", "[defaults]\ncell = ['a:1', 'https://b:2, c:3']");
+    for command in [
+        read_words(&["kv-demo", "node", "--cell", "a:1,https://b:2", "--cell", "c:3"], &[]),
+        read_words(&["kv-demo", "node"], &[("KV_DEMO_CELL", "a:1, https://b:2, c:3,")]),
+        read_words(&["kv-demo", "node", "--config", &path], &[]),
+    ] {
+        let Subcommand::Node(args) = command.unwrap() else { panic!("a node") };
+        let extra = args.extra_settings();
+        assert_eq!(args.storage().offer.cell, "a:1".parse().ok());
+        assert_eq!(extra.more_cell_servers, ["b:2", "c:3"].map(|addr| addr.parse().unwrap()));
+        assert!(extra.cell_requires_tls);
+    }
+    assert!(read_words(&["kv-demo", "node", "--cell", ""], &[]).is_err());
+}

@@ -137,6 +137,52 @@ fn no_other_cell_stands_in_for_the_named_one() {
 }
 
 #[test]
+fn a_node_with_a_list_of_servers_starts_while_the_first_is_down() {
+    let (dir, port) = (Dir::new("cell-list"), free_ports(6));
+    let join = format!("127.0.0.1:{port}");
+    let flags = ["--expect", "3", "--join", &join];
+    let start = |name, index: u16| Server::start(&dir, name, port + 2 * index, &flags);
+    let [a, b, c] = [start("a", 0), start("b", 1), start("c", 2)];
+    let wait_until_whole =
+        || wait_for("the cell is whole", || c.status().contains("1 more can fail").then_some(()));
+    wait_until_whole();
+    let first_two = format!("{}, {}", a.http, b.http);
+    drop(a);
+    // The node does not join the servers' gossip cluster, so it has only the list.
+    let node = Node::start(&dir, "n", &["--cell", &first_two, "--cell", &c.http]);
+    assert_eq!(put(&node, "green"), 200);
+    let _a = start("a", 0);
+    wait_until_whole();
+    drop(b);
+    assert_eq!(put(&node, "red"), 200);
+}
+
+#[test]
+fn a_list_that_names_two_cells_never_leads_to_the_second() {
+    let (dir, port) = (Dir::new("cell-mixed-list"), free_ports(4));
+    let start = |name, port| {
+        let server = Server::start(&dir, name, port, &["--expect", "1"]);
+        wait_for("the cell serves", || server.status().contains("1 of 1").then_some(()));
+        server
+    };
+    let [first, second] = [start("first", port), start("second", port + 2)];
+    let list = format!("{},{}", first.http, second.http);
+    let node = Node::start(&dir, "n", &["--cell", &list]);
+    assert_eq!(put(&node, "green"), 200);
+    drop(first);
+    // A third cell takes over the address that has served the node so far.
+    let third = start("third", port);
+    std::thread::scope(|scope| {
+        scope.spawn(|| assert_eq!(put(&node, "red"), 500));
+        let (status, why) = node.get("/v1/kv/color");
+        assert!(status == 500 && why.contains("another cell"), "{status} {why}");
+    });
+    drop(third);
+    let _first = start("first", port);
+    assert_eq!(node.get("/v1/kv/color?raw"), (200, "green".to_owned()));
+}
+
+#[test]
 fn a_server_that_needs_no_others_joins_the_cell_that_runs() {
     let (dir, port) = (Dir::new("cell-alone"), free_ports(4));
     let first = Server::start(&dir, "first", port, &["--expect", "1"]);

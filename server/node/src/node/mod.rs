@@ -153,7 +153,7 @@ pub fn run_with_extra(
         catalog: directory.watch(),
         agent: start_agent(&handle, initial_services, storage, extra)?,
         name: names::text(runtime.node(key).local().name).into(),
-        cell: storage.offer.cell.clone().map(NamedCell::start),
+        cell: NamedCell::start(storage.offer.cell.iter().chain(&extra.more_cell_servers)),
         tls: NodeTls::new(extra),
         upstreams: Arc::default(),
     };

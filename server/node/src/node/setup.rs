@@ -10,7 +10,7 @@ use kv_config::resolve::Resolver;
 use kv_config::secret::{Secret, SecretError};
 use kv_config::server_options::ServerOptions;
 use kv_config::settings::Settings;
-use kv_config::{LAN_OPEN, Seed};
+use kv_config::{LAN_OPEN, Seed, SeedAddr};
 use kv_store::{FullPolicy, Limits};
 use rumormill::{Config, ConfigError, Instant, MetaError, NameError, Node, Params};
 use rumormill_host::access::Access;
@@ -163,6 +163,8 @@ pub struct ExtraSettings {
     pub tombstone_time: Option<Duration>,
     /// Maximum memory of tombstones in bytes. `None` stands for an eighth of the store's limit.
     pub tombstone_memory: Option<usize>,
+    /// Further servers of the cell, which the node tries after the server in [`ServicesConfig::cell`].
+    pub more_cell_servers: Vec<SeedAddr>,
     /// Named tokens and the audit log.
     #[doc(hidden)]
     pub access: Access,

@@ -2,8 +2,9 @@
 //! sessions.
 //!
 //! Two cells share no locks, so a program must never switch between cells. If the operator has named a server, only
-//! that server's cell is used. Otherwise the gossip cluster must have a single cell, and the first choice holds for as
-//! long as the node runs. A cell created by `kv-demo cell recover` replaces its predecessor.
+//! that server's cell is used. Of a list of servers, the first one that tells its cell decides. Without `--cell`, the
+//! gossip cluster must have a single cell. In these two cases the first choice holds for as long as the node runs,
+//! except that a cell created by `kv-demo cell recover` replaces its predecessor.
 
 mod contact;
 mod tickets;
@@ -22,6 +23,7 @@ use tokio::time::Instant;
 use self::contact::Contact;
 pub(crate) use self::tickets::IssuedTicket;
 use self::tickets::Tickets;
+use crate::node::named_cell::NamedAddr;
 
 /// Tag with the HTTP address of a cell's server, after [`HTTPS`] if the server has TLS.
 const HTTP: &str = "coord-http";
@@ -54,6 +56,27 @@ struct ChoiceState {
     server: Option<SocketAddr>,
     /// Time and result of the last health check of each server.
     statuses: BTreeMap<SocketAddr, (Instant, Option<ServerStatus>)>,
+}
+
+impl ChoiceState {
+    /// Removes duplicates, and sorts the servers into the order of attempts.
+    fn order(&self, mut servers: Vec<SocketAddr>, known: &[Server<'_>]) -> Vec<SocketAddr> {
+        let mut seen = BTreeSet::new();
+        servers.retain(|server| seen.insert(*server));
+        // A sick server comes last but stays in the list: it may still serve reads when no other server does.
+        let is_sick = |addr| known.iter().any(|server| server.addr == addr && server.is_sick());
+        servers.sort_by_key(|&server| (is_sick(server), Some(server) != self.server));
+        servers
+    }
+}
+
+/// The relation of a server's cell to the chosen cell.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum CellMatch {
+    Same,
+    /// The server's cell was recovered from the chosen cell, and is the chosen cell from now on.
+    Successor,
+    Other,
 }
 
 /// The cell for this node's programs, once known. Shared by all requests.
@@ -153,6 +176,21 @@ impl CellChoice {
         self.lock().cell.is_some()
     }
 
+    /// Compares the cell of a listed server with the chosen cell, and chooses it if there is no choice yet. `lost` is the
+    /// cell from which the server's cell was recovered, if any.
+    pub(crate) fn match_or_choose(&self, cell: &str, lost: Option<&str>) -> CellMatch {
+        let mut state = self.lock();
+        let chosen = state.cell.get_or_insert_with(|| cell.to_owned());
+        if chosen == cell {
+            CellMatch::Same
+        } else if lost == Some(chosen.as_str()) {
+            cell.clone_into(chosen);
+            CellMatch::Successor
+        } else {
+            CellMatch::Other
+        }
+    }
+
     /// Notes that a server has served a request that needs a leader.
     pub(crate) fn note_served(&self, server: SocketAddr) {
         self.note_status(server, ServerStatus::Serving);
@@ -241,12 +279,46 @@ impl CellAccess {
             servers.extend(others.map(|server| server.addr));
             state.cell = Some(cell);
         }
-        let mut seen = BTreeSet::new();
-        servers.retain(|server| seen.insert(*server));
-        // A sick server comes last but stays in the list: it may still serve reads when no other server does.
-        let is_sick = |addr| known.iter().any(|server| server.addr == addr && server.is_sick());
-        servers.sort_by_key(|&server| (is_sick(server), Some(server) != state.server));
-        Ok(servers)
+        Ok(state.order(servers, &known))
+    }
+
+    /// Returns the candidates for a request if `--cell` lists several servers, in the order of attempts. The caller must
+    /// ask each candidate for its cell, because gossip need not know the listed servers. `own` is this node.
+    pub(crate) fn listed_servers(
+        &self,
+        catalog: &Catalog,
+        own: &str,
+        listed: &[NamedAddr<'_>],
+    ) -> Result<Vec<SocketAddr>, NoServerError> {
+        let own = catalog.node(own).and_then(|own| own.host.addr.ip());
+        let known = catalog.nodes.values().filter_map(|node| Server::new(&node.host, own));
+        let known: Vec<_> = known.collect();
+        let mut state = self.choice.lock();
+        let mut servers: Vec<_> = listed.iter().map(|named| named.addr).collect();
+        if !self.is_authenticated {
+            return Ok(state.order(servers, &known));
+        }
+        if state.cell.is_none() {
+            // Only the first name counts here. Otherwise the choice would depend on which server gossip shows first.
+            let is_first = |addr| listed.iter().any(|named| named.is_first && named.addr == addr);
+            let first = known.iter().find(|server| is_first(server.addr));
+            state.cell = first.map(|server| server.cell.to_owned());
+        }
+        if let Some(chosen) = &state.cell {
+            for server in &known {
+                if server.cell == chosen {
+                    servers.push(server.addr);
+                } else if server.host.tags.get(LOST_CELL) != Some(chosen) {
+                    // Asking this server for its cell would needlessly show it a client's token.
+                    servers.retain(|addr| *addr != server.addr);
+                }
+            }
+        }
+        if servers.is_empty() {
+            let cells = cells(known.iter().map(|server| (&*server.host.name, &server.host.tags)));
+            return Err(NoServerError::OtherCell(name_cells(&cells)));
+        }
+        Ok(state.order(servers, &known))
     }
 }
 
@@ -409,6 +481,29 @@ mod tests {
         let elsewhere = [addr(9)];
         assert_eq!(ports(access(true).servers(&all, "n", Some(&elsewhere), true)), [9]);
         assert_eq!(ports(access(false).servers(&all, "n", Some(&named), true)), [1]);
+    }
+
+    #[test]
+    fn a_list_keeps_the_cell_of_its_first_server_until_that_cell_is_recovered() {
+        let listed = [2, 1].map(|port| NamedAddr {
+            addr: addr(port),
+            host: "",
+            is_first: port == 2,
+            is_stale: false,
+        });
+        let [other, first, unlisted] = [("a", 1, "y", ""), ("b", 2, "x", ""), ("c", 3, "x", "")];
+        let all = catalog(&[other, first, unlisted]);
+        assert_eq!(ports(access(false).listed_servers(&all, "n", &listed)), [2, 1]);
+        let access = access(true);
+        let servers =
+            |known: &[About<'_>]| ports(access.listed_servers(&catalog(known), "n", &listed));
+        assert_eq!(servers(&[other]), [2, 1]);
+        assert_eq!(servers(&[other, first, unlisted]), [2, 3]);
+        assert_eq!(servers(&[other]), [2]);
+        assert_eq!(servers(&[other, ("b", 2, "z", "x")]), [2]);
+        assert_eq!(access.choice.match_or_choose("y", None), CellMatch::Other);
+        assert_eq!(access.choice.match_or_choose("z", Some("x")), CellMatch::Successor);
+        assert_eq!(access.choice.match_or_choose("x", None), CellMatch::Other);
     }
 
     #[test]

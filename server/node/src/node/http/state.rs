@@ -55,7 +55,7 @@ pub(crate) struct HttpState {
     pub(crate) agent: Agent,
     /// Name of the node, as in the catalog.
     pub(crate) name: Arc<str>,
-    /// Server of a cell, if `--cell` names one.
+    /// Servers of a cell, if `--cell` names any.
     pub(crate) cell: Option<Arc<NamedCell>>,
     /// TLS of the HTTP port and of the connections to the cell.
     pub(crate) tls: Arc<NodeTls>,

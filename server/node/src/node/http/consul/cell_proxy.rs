@@ -12,6 +12,7 @@
 //! A blocking query moves to another server when its server stops, however long the query has waited by then. Consul's
 //! clients give up a lock at the first error of such a query, so a rolling restart of the servers must cause none.
 
+mod identity;
 mod retry;
 
 use std::io;
@@ -104,11 +105,12 @@ pub(super) async fn forward(
     }
 }
 
-/// Follows the catalog until gossip has shown to which cell the server in `--cell` belongs.
+/// Follows the catalog until gossip has shown to which cell the first server in `--cell` belongs.
 ///
 /// That server may be gone before the first request arrives. The node could then no longer tell which servers may stand
 /// in for it.
 pub(in crate::node::http) async fn identify_named_cell(state: HttpState) {
+    identity::ask_first_server(&state).await;
     let mut catalog = state.catalog.clone();
     while let Ok(access) = read_node(&state.handle, |it| CellAccess::new(it.cells, it.node)).await {
         // Listing the servers makes the choice. If the name does not resolve, the next request reports that error.
@@ -132,35 +134,41 @@ async fn servers<'a>(
 ) -> Result<Vec<CellServer<'a>>, HttpError> {
     let named = match &state.cell {
         // A name may resolve to several servers.
-        Some(named) => {
-            let (mut addrs, is_stale) = named.addresses().await.map_err(HttpError::internal)?;
-            if is_stale {
-                access.remove_other_cells(&state.catalog.borrow(), &state.name, &mut addrs);
-            }
-            Some(addrs)
-        }
-        None => None,
+        Some(named) => named.addresses().await.map_err(HttpError::internal)?,
+        None => Vec::new(),
     };
+    let is_list = state.cell.as_ref().is_some_and(|named| named.is_list());
     let catalog = state.catalog.borrow();
-    let addrs =
-        access.servers(&catalog, &state.name, named.as_deref(), has_token).map_err(|why| {
-            let status = match why {
-                NoServerError::NotAuthenticated => StatusCode::FORBIDDEN,
-                _ => StatusCode::INTERNAL_SERVER_ERROR,
-            };
-            let code = (why == NoServerError::NoCell).then_some(RefusalCode::NoCell);
-            HttpError::new(status, why.to_string()).with_refusal_code(code)
-        })?;
+    let addrs = if is_list {
+        access.listed_servers(&catalog, &state.name, &named)
+    } else if state.cell.is_some() {
+        let mut addrs = named.iter().map(|named| named.addr).collect();
+        if named.iter().any(|named| named.is_stale) {
+            access.remove_other_cells(&catalog, &state.name, &mut addrs);
+        }
+        access.servers(&catalog, &state.name, Some(&addrs), has_token)
+    } else {
+        access.servers(&catalog, &state.name, None, has_token)
+    };
+    let addrs = addrs.map_err(|why| {
+        let status = match why {
+            NoServerError::NotAuthenticated => StatusCode::FORBIDDEN,
+            _ => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        let code = (why == NoServerError::NoCell).then_some(RefusalCode::NoCell);
+        HttpError::new(status, why.to_string()).with_refusal_code(code)
+    })?;
     let with_tls = servers_with_tls(&catalog, &state.name);
     let server = |addr: SocketAddr| {
         let has_tls = state.tls.cell_requires_tls || with_tls.contains(&addr);
-        let given = state.cell.as_ref().filter(|_| named.iter().flatten().any(|it| *it == addr));
-        let host = || given.map_or_else(|| addr.ip().to_string(), |given| given.host.clone());
+        let given = named.iter().find(|named| named.addr == addr);
+        let host = || given.map_or_else(|| addr.ip().to_string(), |given| given.host.to_owned());
         let is_member = given.is_none() || is_announced(&catalog, &state.name, addr);
         CellServer {
             addr,
             tls: has_tls.then(|| (&state.tls.cell, host())),
             is_member,
+            must_identify: is_list,
             pool: &state.upstreams,
         }
     };
@@ -186,6 +194,8 @@ struct CellServer<'a> {
     tls: Option<(&'a Tls, String)>,
     /// Whether the server is in this node's gossip cluster, and so knows whether this node is alive.
     is_member: bool,
+    /// Whether the server must tell its cell on each new connection, because `--cell` lists several servers.
+    must_identify: bool,
     pool: &'a Pool,
 }
 
@@ -213,14 +223,6 @@ impl CellServer<'_> {
         let response = upstream.send(head, body).await?;
         self.pool.put(upstream, self.tls.is_some());
         Ok(response)
-    }
-
-    /// Returns an idle connection, or opens a new one.
-    async fn reuse_or_connect(&self) -> Result<Upstream, ConnectError> {
-        match self.pool.take(self.addr, self.tls.is_some()) {
-            Some(upstream) => Ok(upstream),
-            None => self.connect().await,
-        }
     }
 
     /// Opens a connection.
@@ -253,6 +255,15 @@ enum Attempt {
     TlsFailed(String),
     /// The write may have been applied, and must not be sent again, for this reason.
     Lost(&'static str),
+}
+
+impl From<ConnectError> for Attempt {
+    fn from(error: ConnectError) -> Self {
+        match error {
+            ConnectError::Tls(why) => Self::TlsFailed(why),
+            ConnectError::Other(why) => Self::Unserved(why),
+        }
+    }
 }
 
 /// A request that is forwarded to a cell.
@@ -420,11 +431,9 @@ impl ForwardedRequest {
         if let Some(why) = self.obstacle(status) {
             return Attempt::Unserved(why.to_owned());
         }
-        let upstream = match timeout(CONNECT_TIMEOUT, target.reuse_or_connect()).await {
-            Ok(Ok(upstream)) => upstream,
-            Ok(Err(ConnectError::Tls(why))) => return Attempt::TlsFailed(why),
-            Ok(Err(ConnectError::Other(why))) => return Attempt::Unserved(why),
-            Err(_) => return Attempt::Unserved("it cannot be reached in time".to_owned()),
+        let upstream = match self.take_connection(target, choice).await {
+            Ok(upstream) => upstream,
+            Err(attempt) => return attempt,
         };
         let Some(body) = self.retry.begin_attempt(&mut self.head, server, choice) else {
             return Attempt::Unserved("it cannot recognise a repeated write".to_owned());
@@ -445,6 +454,29 @@ impl ForwardedRequest {
             Ok(Err(SendError { reason, .. })) => self.on_unanswered(reason),
             Err(why) => self.on_unanswered(why.to_owned()),
         }
+    }
+
+    /// Returns an idle connection to a server, or opens a new one. The error is the outcome of the attempt.
+    async fn take_connection(
+        &mut self,
+        target: &CellServer<'_>,
+        choice: &CellChoice,
+    ) -> Result<Upstream, Attempt> {
+        if let Some(upstream) = target.pool.take(target.addr, target.tls.is_some()) {
+            return Ok(upstream);
+        }
+        let mut upstream = match timeout(CONNECT_TIMEOUT, target.connect()).await {
+            Ok(connected) => connected?,
+            Err(_) => return Err(Attempt::Unserved("it cannot be reached in time".to_owned())),
+        };
+        if target.must_identify {
+            // Boxed, the state of this exchange takes no room in requests that wait.
+            let checked = Box::pin(identity::check_cell(&mut upstream, &self.head, target, choice));
+            if let Some(refusal) = checked.await? {
+                return Err(self.judge(target.addr, choice, refusal));
+            }
+        }
+        Ok(upstream)
     }
 
     /// Sends the request, and waits for the result while checking the server's health. The error says why the server is
@@ -601,7 +633,7 @@ fn spawn_probe(state: &HttpState, access: &CellAccess, server: &CellServer<'_>) 
     let choice = Arc::clone(&access.choice);
     tokio::spawn(timeout(CHECK_TIMEOUT, async move {
         let tls = host.map(|host| (&tls.cell, host));
-        let server = CellServer { addr, tls, is_member: false, pool: &pool };
+        let server = CellServer { addr, tls, is_member: false, must_identify: false, pool: &pool };
         let (mut head, ()) = Request::new(()).into_parts();
         head.uri = Uri::from_static("/healthz");
         // A failure of TLS counts as a response, so that the next request reports that failure.
@@ -622,6 +654,16 @@ const fn is_refusal(status: StatusCode) -> bool {
     matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
 }
 
+/// Returns the head of a `GET` request for `path` that has the token of a client's request.
+fn check_head(head: &Parts, path: &'static str) -> Parts {
+    let mut check = head.clone();
+    (check.method, check.uri) = (Method::GET, Uri::from_static(path));
+    for name in [header::CONTENT_LENGTH, header::CONTENT_TYPE, header::EXPECT] {
+        check.headers.remove(name);
+    }
+    check
+}
+
 /// Checks a server with a request for the leader, using the token of the waiting request. A server that refuses the
 /// check would refuse the request, too: then the refusal is returned as the answer to the request, so that a wrong
 /// token counts as a single guess. The error explains a failure of TLS.
@@ -632,11 +674,7 @@ async fn check_server(
     server: &CellServer<'_>,
     choice: &CellChoice,
 ) -> Result<(ServerStatus, Option<Response>), String> {
-    let mut check = head.clone();
-    (check.method, check.uri) = (Method::GET, Uri::from_static("/v1/status/leader"));
-    for name in [header::CONTENT_LENGTH, header::CONTENT_TYPE, header::EXPECT] {
-        check.headers.remove(name);
-    }
+    let check = check_head(head, "/v1/status/leader");
     let ask = async {
         let answer = match server.connect().await {
             Ok(mut upstream) => upstream.send(&check, Body::empty()).await,
