@@ -28,7 +28,7 @@ def folder_of_release(context: Context, parent: str) -> Path:
 
 
 def node_store(context: Context) -> None:
-    """A store with each type of value, a ledger of retired writers, and a service."""
+    """A store with each type of value, tombstones, expired keys, a ledger of retired writers, and a service."""
     target, data = folder_of_release(context, "server/node/tests/stores"), context.folder / "data"
     node = context.node("alpha", data_dir=data)
     node.wait_ready()
@@ -41,6 +41,10 @@ def node_store(context: Context) -> None:
         "HSET hash f v",
         "SADD set m",
         "ZADD sorted 1 m",
+        "HSET hash deleted v",
+        "HDEL hash deleted",
+        "SET expired v PX 100",
+        "SET expiring v PXAT 4000000000000",
     ]:
         client.call(*command.split())
     response = node.put("/v1/agent/service/register", json.dumps({"Name": "web", "Port": 8080, "Tags": ["v2"]}))
@@ -74,6 +78,10 @@ def cell_directory(context: Context) -> None:
     cell.put(f"lock?acquire={cell.create_session('a')}", "held")
     server.redis().call("SET", "text", "v")
     server.redis().call("RPUSH", "list", "a", "b")
+    # A write through a node has a dated ticket, which needs level 4 of the log.
+    node = context.node("node", join=[server])
+    wait_until(lambda: node.get("/v1/kv/k1").ok, "the node reaches the cell")
+    expect(node.put("/v1/kv/dated", "v").ok, "the write through the node is refused")
     server.kill()
 
     target.mkdir()

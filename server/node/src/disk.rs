@@ -499,7 +499,8 @@ mod tests {
             fs::copy(released.join(file), folder.0.join(file)).unwrap();
         }
         let (_disk, saved) = open(&folder, Fsync::No).unwrap();
-        let store = store(saved);
+        let mut store = store(saved);
+        store.catch_up(Now { wall_ms: 3_000_000_000_000, steady_ms: 0 });
         let values = ["k1", "k2", "counter"].map(|key| store.get(key.as_bytes()));
         assert_eq!(values, [Some("v1".into()), None, Some("7".into())]);
         for (kind, key) in [(Hash, "hash"), (Set, "set"), (Sorted, "sorted")] {
@@ -509,6 +510,11 @@ mod tests {
         if !released.ends_with("0.1.4") {
             assert!(store.retired_writers() >= 32, "the ledger is restored");
             assert_eq!(store.get(b"visits"), Some("40".into()));
+        }
+        // Later releases have kept the tombstones of a key, of a field and of an expired key.
+        if !released.ends_with("0.1.4") && !released.ends_with("0.1.5") {
+            assert_eq!((store.keys(), store.deleted(), store.get(b"expired")), (7, 3, None));
+            assert_eq!(store.expires(b"expiring"), Some(Some(4_000_000_000_000)));
         }
     }
 

@@ -107,6 +107,11 @@ fn check_released_folder(released: &Path) {
     assert_eq!(["k1", "k2", "k3"].map(value), [Some("v1".into()), None, Some("v3".into())]);
     assert_eq!(state.get(b"lock").unwrap().holders.len(), 1);
     assert_eq!(state.data().dataset.count(state.data().now_ms), 2);
+    // Later releases have reached level 4, and have logged a node's write with a dated ticket.
+    if !released.ends_with("0.1.4") && !released.ends_with("0.1.5") {
+        assert!(state.level() >= 4);
+        assert_eq!(value("dated"), Some("v".into()));
+    }
 }
 
 #[test]
