@@ -85,8 +85,8 @@ fn each_trouble_is_named_with_its_way_out() {
     assert!(say(&all).contains("b and c") && say(&all).contains("let this host send UDP"));
 
     for (figure, hint) in [
-        ("label_mismatches_total", "--label"),
-        ("undecryptable_total", "--encrypt-key-file"),
+        ("label_mismatches_recently", "--label"),
+        ("undecryptable_recently", "--encrypt-key-file"),
         ("kv_clock_off_ms", "chrony"),
         ("access_file_failing", "--access-file"),
     ] {
