@@ -419,10 +419,14 @@ mod tests {
 
     #[test]
     fn a_restore_that_does_not_fit_leaves_nothing_behind_whichever_response_is_lost() {
+        let mut backup = TestClient::with(&["set c 3"]);
+        for field in 0..8 {
+            backup.run(&format!("hset large {field} {}", "x".repeat(100_000)));
+        }
         for lost_at in 0..=12 {
             let mut cell =
                 TestClient { lost_at, memory_max: Some(10_000), ..TestClient::with(&["set c 4"]) };
-            let plan = DataRestore::new(&mut cell, backup(), true).unwrap();
+            let plan = DataRestore::new(&mut cell, backup.dataset.clone(), true).unwrap();
             assert!(matches!(plan.restore(&mut cell), Err(RestoreError::Refused { .. })));
             assert_eq!(cell.dataset.missing_in(&plan.before, NOW_MS).count(), 0, "{lost_at}");
         }
