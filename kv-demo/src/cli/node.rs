@@ -340,6 +340,7 @@ impl NodeArgs {
         extra.moved_store.clone_from(&self.moved_store);
         extra.tombstone_time = self.tombstone_time;
         extra.tombstone_memory = self.tombstone_memory;
+        extra.more_cell_servers = self.offer.cell_servers().skip(1).collect();
         extra.cell_requires_tls = self.offer.is_cell_https();
         extra
     }

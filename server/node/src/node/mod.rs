@@ -173,7 +173,7 @@ pub fn run_to_end(
         catalog: app.directory.watch(),
         agent: start_agent(&handle, initial_services, storage, extra)?,
         name: names::text(runtime.node(key).local().name).into(),
-        cell: storage.offer.cell.clone().map(NamedCell::start),
+        cell: NamedCell::start(storage.offer.cell.iter().chain(&extra.more_cell_servers)),
         tls: NodeTls::new(extra),
         upstreams: Arc::default(),
     };
