@@ -23,7 +23,7 @@ const BURST_WRITES: u32 = 4;
 const BURST_TIME: Duration = Duration::from_secs(10);
 /// Delay of the first poll per member, so that the poll does not overtake the write.
 const FIRST_POLL_DELAY: Duration = Duration::from_micros(200);
-/// Pause after a poll, multiplied by the square of the number of members polled. Members of older releases answer every
+/// Pause after a poll, multiplied by the square of the number of members polled. Members that were silent answer a
 /// poll with an entry per writer, and the pause caps that cost at 260 kB/s for any cluster size.
 const POLL_PAUSE: Duration = Duration::from_micros(50);
 /// Time after which timing is abandoned: a member with a full store may never accept the write.

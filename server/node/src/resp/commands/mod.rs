@@ -209,7 +209,10 @@ fn leaving_fault() -> Fault {
 /// Fails if another node has no room for this node as a writer, and would refuse all of its writes.
 fn check_writers(env: &CommandEnv<'_>) -> Result<(), Fault> {
     if env.replica.store().has_too_many_writers() {
-        return Err("the store has too many writers to accept this node: upgrade all nodes".into());
+        return Err(
+            "the store has too many writers to accept this node: delete the keys of departed nodes"
+                .into(),
+        );
     }
     Ok(())
 }

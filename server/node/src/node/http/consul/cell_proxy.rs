@@ -6,7 +6,7 @@
 //!
 //! A write that a server may have received goes to a second server only with a *ticket*, by which the cell applies the
 //! write once. Suppose that server A commits a write and stops before it responds. The node sends the same ticket to B,
-//! which responds with the stored reply. A cell that still has a server of release 0.1.5 accepts no tickets from nodes,
+//! which responds with the stored reply. A cell whose log is still below level 4 accepts no tickets from nodes,
 //! so its client gets an error in that case.
 //!
 //! A blocking query moves to another server when its server stops, however long the query has waited by then. Consul's
