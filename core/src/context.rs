@@ -12,7 +12,7 @@ use crate::config::Params;
 use crate::datagram::{Cause, Datagram};
 use crate::event::{EventKind, EventQueue};
 use crate::hash::Keyed;
-use crate::identity::{AskId, BootEpoch, SeqNo};
+use crate::identity::{AskId, BootEpoch, Channel, SeqNo};
 use crate::log::{log_fact, trace};
 use crate::outbox::{Intent, Outbox};
 use crate::output::Output;
@@ -43,6 +43,8 @@ pub(crate) struct Context {
     pub(crate) label_mismatch_at: Option<Instant>,
     /// Cause and content of the datagram that is being composed, or was composed last.
     pub(crate) datagram: Datagram,
+    /// The channels whose broadcasts and messages neither delay a leave nor count as abandoned.
+    pub(crate) exempt_from_drain: Vec<Channel>,
     /// The id of the next event that asks the application for a decision, such as `AskJoin`.
     next_ask: u64,
 }
@@ -63,6 +65,7 @@ impl Context {
             undecryptable_at: None,
             label_mismatch_at: None,
             datagram: Datagram::default(),
+            exempt_from_drain: Vec::new(),
             next_ask: 0,
             params,
         }
@@ -87,6 +90,11 @@ impl Context {
     /// Records the wake-up time requested from the runtime. If that time has already passed, the lag counts from now.
     pub(crate) fn set_deadline(&mut self, deadline: Option<Instant>) {
         self.announced_deadline = deadline.map(|at| at.max(self.now));
+    }
+
+    /// Returns whether a leave waits for the broadcasts and messages of this channel.
+    pub(crate) fn drains(&self, channel: Channel) -> bool {
+        !self.exempt_from_drain.contains(&channel)
     }
 
     /// Queues an event for the application.

@@ -160,3 +160,41 @@ fn a_shortened_leave_ends_in_time_and_reports_its_losses() {
         assert_eq!(exit_within(&mut cast, limit + MS).broadcasts, 3, "{limit:?}");
     }
 }
+
+#[test]
+fn an_exempt_channel_neither_delays_a_leave_nor_hides_the_losses_of_other_channels() {
+    const EXEMPT: Channel = Channel(77);
+    for route in [RELAYS, TREES] {
+        for (channels, limit, lost) in
+            [([EXEMPT, EXEMPT], SECOND, 0), ([EXEMPT, CHANNEL], LEAVE_LIMIT, 1)]
+        {
+            let mut cast = start(0, route);
+            cast.world.set_partition(&[id(0)]);
+            let to = cast.node(1).local().name.clone();
+            for channel in channels {
+                cast.say_long(0, channel, 100);
+                cast.world.call(id(0), |ctl, _| {
+                    ctl.call(|node, now| {
+                        node.exempt_from_drain(EXEMPT);
+                        node.send_reliable(now, &to, channel, b"job").unwrap();
+                    });
+                });
+            }
+            begin_leave(&mut cast, LEAVE_LIMIT);
+            let abandoned = exit_within(&mut cast, limit);
+            assert_eq!((abandoned.broadcasts, abandoned.messages), (lost, lost), "{route:?}");
+        }
+    }
+}
+
+#[test]
+fn a_broadcast_is_confirmed_while_an_exempt_one_is_still_being_sent() {
+    let mut cast = start(0, RELAYS);
+    narrow_uplink(&mut cast);
+    cast.say(0);
+    cast.say_long(0, Channel(77), 450_000);
+    cast.world.call(id(0), |ctl, _| ctl.call(|node, _| node.exempt_from_drain(Channel(77))));
+    begin_leave(&mut cast, LEAVE_LIMIT);
+    assert!(exit_within(&mut cast, 4 * SECOND).is_empty());
+    cast.assert_heard(0..1, "at the exit");
+}

@@ -64,24 +64,34 @@ impl Broadcast {
     pub(crate) fn end_drain(&mut self, cx: &mut Context) {
         self.doubted_since = None;
         if let Some(route) = &mut self.relay {
-            cx.stats.rumors_dropped += route.waiting() as u64;
-            route.retain_waiting(|_| false);
+            // Exempt broadcasts have had no time yet, so they may use that of the announcement. But Serf's leave intent is
+            // a broadcast too, and must not queue behind them.
+            let stays = |rumor: &Rumor| !cx.drains(rumor.channel) && !cx.params.serf_intents;
+            let dropped = route.iter_waiting().filter(|rumor| !stays(rumor)).count();
+            route.retain_waiting(stays);
+            cx.stats.rumors_dropped += dropped as u64;
         }
     }
 
     /// Returns how far the drain has come. The time taken is linear in the number of queued and cached rumours.
     pub(crate) fn drain_status(&self, cx: &Context, membership: &Membership) -> DrainStatus {
         let has_recipients = self.has_recipients(cx, membership);
-        let queued = self.rumors.iter_waiting().filter(|_| has_recipients);
+        let queued =
+            self.rumors.iter_waiting().filter(|rumor| has_recipients && cx.drains(rumor.channel));
         let (own, echoes): (Vec<&Rumor>, Vec<&Rumor>) = queued.partition(|rumor| rumor.is_own);
         let mut pending: BTreeSet<_> = own.iter().map(|rumor| rumor.key.short()).collect();
         // A mode that forwards duplicates never lets a rumour die out. An echo shows that the others carry the rumour on.
         echoes.iter().for_each(|rumor| _ = pending.remove(&rumor.key.short()));
-        let repeated = self.overlay.proxies.repeats.iter().filter(|rumor| rumor.is_own);
+        let repeated = self
+            .overlay
+            .proxies
+            .repeats
+            .iter()
+            .filter(|rumor| rumor.is_own && cx.drains(rumor.channel));
         pending.extend(repeated.map(|rumor| rumor.key.short()));
         pending.extend(self.unconfirmed_on_trees(cx, membership).map(|rumor| rumor.id));
 
-        let relayed = self.relay.as_ref().map(|route| route.drain_status()).unwrap_or_default();
+        let relayed = self.relay.as_ref().map(|route| route.drain_status(cx)).unwrap_or_default();
         DrainStatus {
             pending: relayed.pending + pending.len() as u64,
             progress: relayed.progress + self.rumors.own_copies_sent,
@@ -113,7 +123,10 @@ impl Broadcast {
         let mut mutual = LinkSet::EMPTY;
         let heard = self.overlay.links.iter().filter(|(_, link)| link.received_at.is_some());
         heard.for_each(|(id, _)| mutual.insert(id));
-        let own = self.rumors.recent().filter(|rumor| rumor.is_own && cx.params.has_trees());
+        let own = self
+            .rumors
+            .recent()
+            .filter(|rumor| rumor.is_own && cx.params.has_trees() && cx.drains(rumor.channel));
         own.filter_map(move |rumor| {
             let id = rumor.key.short();
             let state = self.overlay.broadcasts.get(id)?;

@@ -265,9 +265,9 @@ impl Direct {
 
     // ── Leaving ─────────────────────────────────────────────────────────────────────────────────
 
-    /// Returns whether an outgoing message or an outgoing acknowledgement is still pending.
-    pub(crate) fn is_busy(&self, streams: &Streams) -> bool {
-        self.recipients.has_messages() || self.sessions.owes_ack(streams)
+    /// Returns whether an outgoing message or an outgoing acknowledgement is still pending. Exempt messages do not count.
+    pub(crate) fn is_busy(&self, cx: &Context, streams: &Streams) -> bool {
+        self.recipients.iter_drained(cx).next().is_some() || self.sessions.owes_ack(streams)
     }
 
     /// The id that the next queued message will get.
@@ -276,15 +276,21 @@ impl Direct {
     }
 
     /// Returns the last time at which a message below the id `end` made progress, or `None` if no such message is queued.
-    pub(crate) fn progress_below(&self, end: MessageId) -> Option<Instant> {
-        self.recipients.progress_below(end)
+    /// Exempt messages do not count.
+    pub(crate) fn progress_below(&self, cx: &Context, end: MessageId) -> Option<Instant> {
+        self.recipients.progress_below(cx, end)
     }
 
-    /// Fails all queued messages, because this node is shutting down. Returns their number.
+    /// Fails all queued messages, because this node is shutting down. Returns the number of those that are not exempt.
     pub(crate) fn give_up(&mut self, cx: &mut Context, streams: &mut Streams) -> u64 {
-        let failed_before = cx.stats.messages_failed;
+        let count = self.recipients.iter_drained(cx).count() as u64;
         self.recipients.remove_where(cx, streams, |_| Some(MessageFailure::Left));
-        cx.stats.messages_failed - failed_before
+        count
+    }
+
+    /// Returns whether any message is queued or has an unreported failure, even on an exempt channel.
+    pub(crate) const fn has_messages(&self) -> bool {
+        self.recipients.has_messages()
     }
 
     pub(crate) fn has_unreported_failures(&self) -> bool {

@@ -123,6 +123,11 @@ impl MessageQueue {
         self.messages.front()
     }
 
+    /// Iterates over the messages for which a leave waits, oldest first.
+    pub(super) fn iter_drained(&self, cx: &Context) -> impl Iterator<Item = &QueuedMessage> {
+        self.messages.iter().filter(|message| cx.drains(message.channel))
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.messages.is_empty()
     }

@@ -97,9 +97,16 @@ impl Recipients {
         MessageId(self.next_id)
     }
 
-    pub(super) fn progress_below(&self, end: MessageId) -> Option<Instant> {
-        let is_behind = |it: &&Recipient| it.queue.oldest().is_some_and(|oldest| oldest.id < end);
+    pub(super) fn progress_below(&self, cx: &Context, end: MessageId) -> Option<Instant> {
+        let is_behind = |it: &&Recipient| {
+            it.queue.iter_drained(cx).next().is_some_and(|oldest| oldest.id < end)
+        };
         self.by_name.values().filter(is_behind).map(|recipient| recipient.progress_at).max()
+    }
+
+    /// Iterates over the queued messages for which a leave waits.
+    pub(super) fn iter_drained(&self, cx: &Context) -> impl Iterator<Item = &QueuedMessage> {
+        self.by_name.values().flat_map(|recipient| recipient.queue.iter_drained(cx))
     }
 
     pub(super) const fn has_messages(&self) -> bool {

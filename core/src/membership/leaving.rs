@@ -61,17 +61,14 @@ impl Membership {
         }
     }
 
-    /// Reports the end of leaving when the leave message has been sent often enough. Returns `true` if leaving
-    /// has ended with this call.
-    pub(crate) fn finish_leaving(&mut self, cx: &mut Context) -> bool {
-        let Some(deadline) = self.leaving.deadline() else { return false };
-        let is_sent = !self.updates.has(self.me.id);
-        let is_alone = self.table.live() == 0;
-        let is_done = is_sent || is_alone || deadline <= cx.now;
-        if is_done {
-            self.leaving = Leaving::Done;
-            cx.emit(EventKind::LeaveDone);
-        }
-        is_done
+    /// Returns whether the leave message has been sent often enough, or nobody is left to receive it.
+    pub(crate) fn is_leave_announced(&self) -> bool {
+        !self.updates.has(self.me.id) || self.table.live() == 0
+    }
+
+    /// Reports the end of leaving.
+    pub(crate) fn finish_leaving(&mut self, cx: &mut Context) {
+        self.leaving = Leaving::Done;
+        cx.emit(EventKind::LeaveDone);
     }
 }

@@ -13,6 +13,7 @@ use core::time::Duration;
 use super::Node;
 use crate::broadcast::DrainStatus;
 use crate::delivery::MessageId;
+use crate::identity::Channel;
 use crate::log::debug;
 use crate::time::Instant;
 
@@ -159,6 +160,19 @@ impl Node {
         self.continue_leaving();
     }
 
+    /// Exempts the broadcasts and reliable messages of a channel from the drain. Call this before the leave.
+    ///
+    /// They are still sent for as long as the node runs, but they neither delay the leave nor count as
+    /// [`abandoned`](Self::abandoned). This suits a layer that judges its own losses, such as a store whose heir has
+    /// confirmed all keys. All channels share their queues, so the leave still waits for exempt data that is queued
+    /// ahead of other data.
+    #[doc(hidden)]
+    pub fn exempt_from_drain(&mut self, channel: Channel) {
+        if self.cx.drains(channel) {
+            self.cx.exempt_from_drain.push(channel);
+        }
+    }
+
     /// Returns whether this node has begun to leave. Other members still list a node that drains as alive.
     #[must_use]
     pub const fn is_leaving(&self) -> bool {
@@ -193,7 +207,7 @@ impl Node {
         if broadcasts.is_ahead_of(core::mem::replace(&mut drain.broadcasts, broadcasts)) {
             drain.progress_at = cx.now;
         }
-        let messages_progress_at = direct.progress_below(drain.messages_end);
+        let messages_progress_at = direct.progress_below(cx, drain.messages_end);
         drain.progress_at = drain.progress_at.max(messages_progress_at.unwrap_or_default());
         let stall_max = STALL_MAX.max(cx.params.gossip_interval.unwrap_or_default() * 2);
         let gives_up_at = drain.ends_by.min(drain.progress_at + stall_max);
@@ -240,15 +254,18 @@ impl Node {
             membership.begin_leaving(cx, leave.ends_by.min(cx.now + ANNOUNCEMENT_MAX));
         }
         let Some(deadline) = membership.leaving().deadline() else { return };
-        if deadline <= cx.now {
+        if cx.now < deadline && (!membership.is_leave_announced() || direct.is_busy(cx, streams)) {
+            return;
+        }
+        // Before the deadline, only exempt messages can be left.
+        if deadline <= cx.now || direct.has_messages() {
             leave.abandoned.messages += direct.give_up(cx, streams);
         }
         // `LeaveDone` is the last event that a runtime polls, so the outcome of each message must come before it.
-        if direct.has_unreported_failures() || cx.now < deadline && direct.is_busy(streams) {
+        if direct.has_unreported_failures() {
             return;
         }
-        if membership.finish_leaving(cx) {
-            broadcast.on_left();
-        }
+        membership.finish_leaving(cx);
+        broadcast.on_left();
     }
 }

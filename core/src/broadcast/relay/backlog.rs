@@ -9,6 +9,7 @@
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::duties::Duty;
@@ -18,6 +19,7 @@ use crate::broadcast::rumor::{Rumor, RumorId};
 use crate::broadcast::rumors::SEQUENCE_BLOCK_BITS;
 use crate::context::Context;
 use crate::hash::mix;
+use crate::identity::Channel;
 use crate::time::Instant;
 use crate::wire::relay::Position;
 
@@ -164,23 +166,28 @@ impl Backlog {
         before - self.queue.len()
     }
 
-    /// Drops the queued broadcasts that were accepted before `then`, and returns their number. Each consumes a serial
+    /// Drops the queued broadcasts that were accepted before `then`, and returns their channels. Each consumes a serial
     /// number, so that other members report the loss.
-    pub(super) fn expire(&mut self, then: Instant) -> u64 {
-        let mut count = 0;
+    pub(super) fn expire(&mut self, then: Instant) -> Vec<Channel> {
+        let mut channels = Vec::new();
         while let Some(oldest) = self.queue.front().filter(|rumor| rumor.received_at < then) {
             self.bytes -= rumor_cost(oldest);
+            channels.push(oldest.channel);
             self.queue.pop_front();
             self.take_position();
-            count += 1;
         }
-        count
+        channels
     }
 
     /// Returns whether a broadcast for which `is_sought` returns true has not been sent completely.
     pub(super) fn contains(&self, is_sought: impl Fn(&Rumor) -> bool) -> bool {
+        self.iter().any(is_sought)
+    }
+
+    /// Iterates over the broadcasts that have not been sent completely.
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Rumor> {
         let current = self.current.iter().map(|current| &current.rumor);
-        self.queue.iter().chain(current).any(|rumor| is_sought(rumor))
+        self.queue.iter().chain(current).map(|rumor| &**rumor)
     }
 
     /// Returns whether `position` identifies the broadcast that this node is in the middle of sending.
@@ -298,10 +305,7 @@ impl Backlog {
 
 #[cfg(test)]
 mod tests {
-    use alloc::vec::Vec;
-
     use super::*;
-    use crate::identity::Channel;
 
     const NOW: Instant = Instant::ZERO;
 

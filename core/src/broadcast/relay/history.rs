@@ -7,11 +7,13 @@
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
 
 use super::rumor_cost;
 use crate::broadcast::rumor::Rumor;
+use crate::identity::Channel;
 use crate::time::Instant;
 
 #[derive(Debug)]
@@ -37,8 +39,8 @@ pub(super) struct History {
     pinned_offset: u64,
     /// The serials of the broadcasts that are owed to somebody, but that no member is known to have.
     undelivered: BTreeSet<u32>,
-    /// Number of undelivered broadcasts that were forgotten, and have not been reported yet.
-    expired: u64,
+    /// The channel of each undelivered broadcast that was forgotten, and has not been reported yet.
+    expired: Vec<Channel>,
 }
 
 impl History {
@@ -55,9 +57,9 @@ impl History {
         self.bytes_after(self.offset_of(serial))
     }
 
-    /// Number of the kept broadcasts from `serial` on.
-    pub(super) fn count_from(&self, serial: u32) -> usize {
-        self.starting_at(serial).len()
+    /// Iterates over the channels of the kept broadcasts from `serial` on.
+    pub(super) fn channels_from(&self, serial: u32) -> impl Iterator<Item = Channel> {
+        self.starting_at(serial).map(|sent| sent.rumor.channel)
     }
 
     fn bytes_after(&self, offset: u64) -> usize {
@@ -121,7 +123,9 @@ impl History {
             let is_expired = sent.released_at.unwrap_or(sent.sent_at) < then;
             sent.serial < self.pinned_from && (is_expired || self.bytes() > bytes_max)
         }) {
-            self.expired += u64::from(self.undelivered.remove(&oldest.serial));
+            if self.undelivered.remove(&oldest.serial) {
+                self.expired.push(oldest.rumor.channel);
+            }
             self.rumors.pop_front();
         }
     }
@@ -140,12 +144,13 @@ impl History {
         }
     }
 
-    pub(super) fn count_undelivered_below(&self, serial: u32) -> usize {
-        self.undelivered.range(..serial).count()
+    /// Iterates over the channels of the undelivered broadcasts below `serial`.
+    pub(super) fn undelivered_below(&self, serial: u32) -> impl Iterator<Item = Channel> {
+        self.undelivered.range(..serial).filter_map(|&serial| self.channels_from(serial).next())
     }
 
-    /// Returns the number of undelivered broadcasts that were forgotten since the last call.
-    pub(super) fn take_expired(&mut self) -> u64 {
+    /// Returns the channels of the undelivered broadcasts that were forgotten since the last call.
+    pub(super) fn take_expired(&mut self) -> Vec<Channel> {
         core::mem::take(&mut self.expired)
     }
 }
@@ -153,7 +158,6 @@ impl History {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::identity::Channel;
 
     #[test]
     fn a_broadcast_is_cached_from_the_time_at_which_it_is_released() {

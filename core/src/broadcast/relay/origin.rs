@@ -7,6 +7,7 @@
 //! broadcasts the member is owed and which of them are still kept, so the member can count its losses exactly.
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::audience::{Audience, DueHeartbeat};
@@ -20,6 +21,7 @@ use crate::broadcast::DrainStatus;
 use crate::broadcast::rumor::{Rumor, RumorKey};
 use crate::context::Context;
 use crate::event::EventKind;
+use crate::identity::Channel;
 use crate::log::debug;
 use crate::membership::member::MemberId;
 use crate::membership::table::Table;
@@ -46,6 +48,11 @@ pub(super) struct DrainCounts {
     /// Number of reports from members. While a member fetches a large broadcast from a third member, its reports are the
     /// only sign of progress.
     reports: u64,
+}
+
+/// Counts the broadcasts for which a leave waits, given the channel of each broadcast.
+fn count_drained(cx: &Context, channels: impl Iterator<Item = Channel>) -> u64 {
+    channels.filter(|&channel| cx.drains(channel)).count() as u64
 }
 
 impl RelayRoute {
@@ -205,6 +212,11 @@ impl RelayRoute {
         self.backlog.len()
     }
 
+    /// Iterates over this node's broadcasts that have not been sent completely.
+    pub(in crate::broadcast) fn iter_waiting(&self) -> impl Iterator<Item = &Rumor> {
+        self.backlog.iter()
+    }
+
     // ── Leaving ─────────────────────────────────────────────────────────────────────────────────
 
     /// Has all members confirm the broadcasts that are unsettled or were sent since `then`.
@@ -215,13 +227,16 @@ impl RelayRoute {
         self.advance_roll_call(cx, table);
     }
 
-    pub(in crate::broadcast) fn drain_status(&self) -> DrainStatus {
+    pub(in crate::broadcast) fn drain_status(&self, cx: &Context) -> DrainStatus {
         // A leave also waits for members that are left behind, because no writer is held up any more.
         let first = self.audience.first_lacked().unwrap_or(u32::MAX).min(self.roll_call.confirmed);
         let counts = self.drain.unwrap_or_default();
+        let unsent = self.backlog.iter().map(|rumor| rumor.channel);
+        let pending = unsent.chain(self.history.channels_from(first));
         DrainStatus {
-            pending: (self.backlog.len() + self.history.count_from(first)) as u64,
-            undeliverable: self.history.count_undelivered_below(first) as u64 + counts.expired,
+            pending: count_drained(cx, pending),
+            undeliverable: count_drained(cx, self.history.undelivered_below(first))
+                + counts.expired,
             progress: self.forwarder.own_copies_done + counts.reports,
         }
     }
@@ -268,14 +283,15 @@ impl RelayRoute {
         let then = cx.now.before(cx.params.payload_cache_for);
         // A backlog that moves never expires, however slowly it moves.
         let is_stuck = self.is_cut_off() && !cx.params.extra().wait_for_all_members;
-        let unsent = if is_stuck { self.backlog.expire(then) } else { 0 };
+        let mut expired = if is_stuck { self.backlog.expire(then) } else { Vec::new() };
         self.update_pin(cx.now);
         self.history.trim(then, usize::MAX);
-        let count = unsent + self.history.take_expired();
+        expired.extend(self.history.take_expired());
+        let count = expired.len() as u64;
         if count > 0 {
             cx.stats.rumors_dropped += count;
             if let Some(counts) = &mut self.drain {
-                counts.expired += count;
+                counts.expired += count_drained(cx, expired.into_iter());
             }
             cx.emit(EventKind::RumorsExpired { count });
         }

@@ -68,7 +68,7 @@ impl RelayRoute {
                 return;
             }
             self.roll_call.confirmed = self.roll_call.confirmed.max(self.roll_call.end);
-            if !self.needs_roll_call() {
+            if !self.needs_roll_call(cx) {
                 return;
             }
             debug!(self.settled, "a roll call begins");
@@ -94,12 +94,21 @@ impl RelayRoute {
         }
     }
 
-    fn needs_roll_call(&self) -> bool {
+    /// Returns whether a drain awaits the confirmation of some broadcasts, and only exempt broadcasts are still under way.
+    fn have_drained_channels_settled(&self, cx: &Context) -> bool {
+        let awaits_from = |serial| self.history.channels_from(serial).any(|it| cx.drains(it));
+        !awaits_from(self.settled)
+            && !self.backlog.contains(|rumor| cx.drains(rumor.channel))
+            && awaits_from(self.roll_call.confirmed)
+    }
+
+    fn needs_roll_call(&self, cx: &Context) -> bool {
         let confirmed = self.history.offset_of(self.roll_call.confirmed);
         let bytes = self.history.offset_of(self.settled).saturating_sub(confirmed);
         if self.drain.is_some() {
             // A single roll call after the last broadcast covers all of them.
-            bytes > 0 && self.backlog.bytes() == 0 && !self.backlog.has_in_flight()
+            let is_idle = self.backlog.bytes() == 0 && !self.backlog.has_in_flight();
+            bytes > 0 && (is_idle || self.have_drained_channels_settled(cx))
         } else {
             // Writers wait from three quarters of the memory, so they can go on while the members answer.
             bytes >= (self.bytes_max / PAYLOAD_SHARE) as u64
