@@ -207,6 +207,12 @@ impl Simulation {
         self.0.cut(from, to);
     }
 
+    /// Drops all datagrams from and to a host until [`heal`](Self::heal), like a firewall that is open only for TCP.
+    #[track_caller]
+    pub fn block_udp(&self, host: &str) {
+        self.0.change_host(host, |host| host.is_udp_blocked = true);
+    }
+
     /// Limits a host's link to this many bits per second in each direction, until [`heal`](Self::heal).
     ///
     /// All datagrams and streams of the host share the link. A datagram is dropped if it would wait for over 200 ms.

@@ -26,7 +26,9 @@ impl Transport for SimulatedTransport {
         let Some(target) = world.find_host_at(to).filter(|_| !self.0.has_crashed()) else { return };
         world.record_traffic((from, to, &datagram));
         let Some(latency) = world.draw_latency(host, target) else { return };
-        if world.links(host, target).any(|link| link.is_full()) {
+        if world.is_udp_blocked(host, target)
+            || world.links(host, target).any(|link| link.is_full())
+        {
             return;
         }
         let latency = latency + world.transmit(host, target, datagram.len());

@@ -70,6 +70,7 @@ pub(super) struct Host {
     ip: Option<IpAddr>,
     pub(super) delay: Duration,
     pub(super) loss_percent: u8,
+    pub(super) is_udp_blocked: bool,
     /// The two directions of the host's link. `None` means unlimited bandwidth.
     pub(super) uplink: Option<Link>,
     pub(super) downlink: Option<Link>,
@@ -310,6 +311,7 @@ impl World {
         state.cuts.clear();
         for host in &mut state.hosts {
             (host.delay, host.loss_percent) = (Duration::ZERO, 0);
+            host.is_udp_blocked = false;
             host.uplink = None;
             host.downlink = None;
         }
@@ -319,6 +321,12 @@ impl World {
         let state = lock(&self.state);
         state.cuts.contains(&(from, to))
             || state.partitions.iter().any(|side| side.contains(&from) != side.contains(&to))
+    }
+
+    /// Returns whether the firewall of either host drops datagrams.
+    pub(super) fn is_udp_blocked(&self, from: HostId, to: HostId) -> bool {
+        let hosts = &lock(&self.state).hosts;
+        hosts[from].is_udp_blocked || hosts[to].is_udp_blocked
     }
 
     /// Returns the links with limited bandwidth that a packet between two hosts must pass.

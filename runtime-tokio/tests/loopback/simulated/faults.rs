@@ -91,3 +91,20 @@ fn a_request_ends_soon_after_a_partition_of_any_length() {
         Ok(())
     });
 }
+
+#[test]
+fn blocked_udp_stops_broadcasts_but_not_streams() {
+    simulate(0..1, async |sim| {
+        let [ada, bob] = start_joined(&sim, ["ada", "bob"]).await;
+        let mut events = bob.events();
+        let mut receive_broadcast = async || {
+            while !matches!(events.next().await.unwrap().fact, EventKind::Rumor { .. }) {}
+        };
+        sim.block_udp("bob");
+        ada.broadcast(Channel(1), b"news").await?;
+        ada.send(&bob.name(), Channel(1), b"job").await?.await?;
+        assert!(timeout(3 * SECOND, receive_broadcast()).await.is_err());
+        sim.heal();
+        Ok(timeout(MINUTE, receive_broadcast()).await?)
+    });
+}
