@@ -6,21 +6,28 @@
 //! - Only a process that is killed may lose its last operations without a report.
 //! - All processes see the group's messages in one order, and there are never two leaders.
 //! - Without a fault, no leave gives anything up, and every request that a process has read is answered.
+//! - Without a fault, a handler can store its result during a leave, and a draining leader makes way for another.
+//! - No report is false: a leave or a recipient reports only losses that a fault can have caused.
+//! - At the default timings, the service is healthy within two minutes after a fault, and nobody repeats a `join`.
 //!
 //! The processes themselves check that no call hangs, that nothing arrives twice, and that a loaded map stays complete.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use rumormill_tokio::LeaveError;
 use tokio::time::{Instant, sleep};
 
 use super::SECOND;
 use super::fleet::Fleet;
-use super::history::{History, OperationKind, ProcessId};
+use super::history::{History, OperationKind, ProcessId, SharedHistory};
 use super::process::Process;
 
 /// Time for which an operation may be in flight. A process that stops within this time need not receive it.
 const IN_FLIGHT: Duration = Duration::from_secs(5);
+
+/// Time after which a draining process must no longer lead, if a process that stays could.
+const RESIGNED_WITHIN: Duration = Duration::from_secs(4);
 
 /// `Err` describes an expectation that is not met.
 pub(super) type Verdict = Result<(), String>;
@@ -48,7 +55,7 @@ fn find_fault_end(history: &History, at: Duration) -> Option<Duration> {
 
 /// Returns whether a process is still running when an operation at this time must have arrived.
 fn outlasts(history: &History, process: ProcessId, at: Duration) -> bool {
-    let due = find_fault_end(history, at).unwrap_or(at) + IN_FLIGHT;
+    let due = find_fault_end(history, at).unwrap_or(at).saturating_add(IN_FLIGHT);
     history.processes[process].stopped_at.is_none_or(|stopped_at| stopped_at > due)
 }
 
@@ -96,6 +103,12 @@ pub(super) fn check_deliveries(history: &History) -> Verdict {
         };
         let mut reports = record.broadcasts_missed.clone();
         for (_, by, at) in list_missing(OperationKind::Broadcast).filter(|&(_, by, _)| by != to) {
+            // A sender owes no report to a member that it has yet to meet (`docs/limits.md#losses`).
+            if record.paused.contains(&history.processes[by].started_at)
+                && record.paused.contains(&at)
+            {
+                continue;
+            }
             let reported = reports.entry(history.processes[by].name.clone()).or_default();
             require(*reported > 0 && find_fault_end(history, at).is_some(), || {
                 format!("process {to} lacks the broadcast of process {by} at {at:?}")
@@ -146,10 +159,49 @@ pub(super) fn check_complaints(history: &History) {
     }
 }
 
-pub(super) async fn watch_leaders(processes: Arc<Mutex<Vec<Arc<Process>>>>) {
+/// Checks that only a process that has lived through a fault was told that it has missed broadcasts.
+pub(super) fn check_reported_misses(history: &History) {
+    for (id, record) in history.processes.iter().enumerate() {
+        let Some(at) = record.first_miss_at else { continue };
+        let has_cause =
+            history.faults.iter().any(|it| it.start <= at && record.started_at <= it.end);
+        assert!(has_cause, "without a fault, process {id} has missed broadcasts at {at:?}");
+    }
+}
+
+/// Checks that a leave reports only what it may really have lost.
+pub(super) fn check_leave_report(history: &History, process: ProcessId, report: &LeaveError) {
+    // No step lets a process leave without a reachable heir.
+    assert!(report.maps.is_empty(), "process {process} has an heir, but {report}");
+    let at_risk = history
+        .list_accepted(OperationKind::Broadcast)
+        .filter(|&(_, by, at)| by == process && find_fault_end(history, at).is_some())
+        .count();
+    assert!(
+        report.broadcasts <= at_risk as u64,
+        "a fault has hit {at_risk} broadcasts of process {process}, but {report}"
+    );
+}
+
+pub(super) async fn watch_leaders(
+    processes: Arc<Mutex<Vec<Arc<Process>>>>,
+    history: SharedHistory,
+) {
     loop {
-        let leaders = processes.lock().unwrap().iter().filter(|it| it.election.leads()).count();
-        assert!(leaders <= 1, "there are {leaders} leaders");
+        check_leaders(&processes.lock().unwrap(), &mut history.lock());
         sleep(SECOND / 4).await;
+    }
+}
+
+fn check_leaders(processes: &[Arc<Process>], history: &mut History) {
+    let leaders: Vec<_> = processes.iter().filter(|it| it.leads()).map(|it| it.id).collect();
+    assert!(leaders.len() <= 1, "the processes {leaders:?} all lead");
+    let now = history.now();
+    let is_long_ago = |at: Option<Duration>| at.is_some_and(|at| at + RESIGNED_WITHIN < now);
+    if let [leader] = leaders[..]
+        && is_long_ago(history.processes[leader].draining_since)
+        && history.processes.iter().any(|it| it.stopped_at.is_none() && is_long_ago(it.ready_at))
+    {
+        history.complain(leader, "it refuses all work, but still leads");
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use rumormill::{Config, Mode, Params};
 use rumormill_tokio::NodeOptions;
@@ -10,7 +11,7 @@ use rumormill_tokio::simulation::Simulation;
 
 use super::checks::{expect_within, require, watch_leaders};
 use super::history::{OperationKind, SharedHistory};
-use super::process::Process;
+use super::process::{Boot, Metadata, Process};
 use super::{MINUTE, draw};
 
 /// Maximum number of processes at a time.
@@ -50,6 +51,9 @@ pub(super) struct Fleet {
     /// All processes that have not exited, including those that are leaving.
     alive: Arc<Mutex<Vec<Arc<Process>>>>,
     params: Params,
+    /// Time after the end of a fault within which the service must be healthy.
+    pub(super) recovery_limit: Duration,
+    metadata: Metadata,
     names: Reuse,
     addresses: Reuse,
     free_names: Vec<String>,
@@ -58,21 +62,32 @@ pub(super) struct Fleet {
 
 impl Fleet {
     pub(super) fn new(sim: &Simulation) -> Self {
-        let (timings, config) = match sim.random(2) {
-            0 => ("quick", Config::quick()),
-            _ => ("wan", Config { rumor_mode: Mode::Matching, ..Config::wan() }),
+        let (timings, config, recovery_limit) = match sim.random(2) {
+            0 => ("quick", Config::quick(), 2 * MINUTE),
+            // A suspicion that nobody confirms lasts for three minutes with these timings.
+            _ => ("wan", Config { rumor_mode: Mode::Matching, ..Config::wan() }, 4 * MINUTE),
         };
         let [names, addresses] =
             [(); 2].map(|()| draw(sim, &[Reuse::Kept, Reuse::New, Reuse::Reused]));
-        println!("seed {}: {timings}, names {names:?}, addresses {addresses:?}", sim.seed());
+        let metadata = draw(
+            sim,
+            &[Metadata::ShortTags, Metadata::ShortTags, Metadata::LongTags, Metadata::Json],
+        );
+        println!(
+            "seed {}: {timings}, {metadata:?}, names {names:?}, addresses {addresses:?}",
+            sim.seed()
+        );
         let alive = Arc::default();
-        tokio::spawn(watch_leaders(Arc::clone(&alive)));
+        let history = SharedHistory::new();
+        tokio::spawn(watch_leaders(Arc::clone(&alive), history.clone()));
         Self {
             sim: sim.clone(),
-            history: SharedHistory::new(),
+            history,
             running: VecDeque::new(),
             alive,
             params: Params::try_from(config).unwrap(),
+            recovery_limit,
+            metadata,
             names,
             addresses,
             free_names: Vec::new(),
@@ -82,15 +97,20 @@ impl Fleet {
 
     /// Starts a process, without waiting until it is ready.
     pub(super) async fn start(&mut self) -> Arc<Process> {
+        self.start_with(Boot::default()).await
+    }
+
+    /// Like [`start`](Self::start), under special circumstances.
+    pub(super) async fn start_with(&mut self, boot: Boot) -> Arc<Process> {
         let name = self
             .names
             .take(&self.sim, &mut self.free_names)
             .unwrap_or_else(|| format!("m{}", self.history.lock().processes.len()));
-        self.start_as(name).await
+        self.start_as(name, boot).await
     }
 
-    /// Like [`start`](Self::start), but draws only the address.
-    pub(super) async fn start_as(&mut self, name: String) -> Arc<Process> {
+    /// Like [`start_with`](Self::start_with), but draws only the address.
+    pub(super) async fn start_as(&mut self, name: String, boot: Boot) -> Arc<Process> {
         self.free_names.retain(|free| *free != name);
         let number = u8::try_from(self.history.lock().processes.len()).unwrap();
         let addr = self
@@ -103,7 +123,7 @@ impl Fleet {
             // The founder must find itself, as nobody is ready yet.
             self.sim.set_dns("seeds", &[&name]);
         }
-        let process = Process::start(&self.sim, &self.history, options).await;
+        let process = Process::start(&self.sim, &self.history, options, self.metadata, boot).await;
         self.running.push_back(Arc::clone(&process));
         self.alive.lock().unwrap().push(Arc::clone(&process));
         process
@@ -166,12 +186,18 @@ impl Fleet {
             members.len() == self.running.len() && self.running.iter().all(is_listed)
         })
         .await;
-        self.expect_of_all("has no leader", |process| process.election.leader().is_some()).await;
-        let first = self.running[0].operate(OperationKind::GroupMessage, 8).await;
-        self.expect_of_all("receives nothing from the group", |process| {
-            self.history.lock().processes[process.id].log.last().is_some_and(|&id| id >= first)
+        self.expect_of_all("has an incomplete map", |process| !process.map.is_incomplete()).await;
+        self.expect_of_all("has no leader", |process| {
+            process.election.as_ref().is_none_or(|it| it.leader().is_some())
         })
         .await;
+        if self.running[0].group.is_some() {
+            let first = self.running[0].operate(OperationKind::GroupMessage, 8).await;
+            self.expect_of_all("receives nothing from the group", |process| {
+                self.history.lock().processes[process.id].log.last().is_some_and(|&id| id >= first)
+            })
+            .await;
+        }
         self.history.print("the service is healthy");
     }
 
@@ -179,7 +205,6 @@ impl Fleet {
         let check = |process: &Arc<Process>| {
             require(holds(process), || format!("process {} {problem}", process.id))
         };
-        // With the timings of `wan`, a suspicion that nobody confirms lasts for three minutes.
-        expect_within(4 * MINUTE, || self.running.iter().try_for_each(check)).await;
+        expect_within(self.recovery_limit, || self.running.iter().try_for_each(check)).await;
     }
 }

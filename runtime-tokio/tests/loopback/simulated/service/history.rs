@@ -37,6 +37,12 @@ pub(super) struct ProcessRecord {
     /// Time at which the process was told to leave, or was killed.
     pub(super) stopped_at: Option<Duration>,
     pub(super) is_killed: bool,
+    /// The period in which the process was frozen.
+    pub(super) paused: Range<Duration>,
+    /// Time at which the process called `leave_within`.
+    pub(super) draining_since: Option<Duration>,
+    /// Time of the first report that broadcasts were missed.
+    pub(super) first_miss_at: Option<Duration>,
     /// The broadcasts and group messages that the process has received, and the requests that it has read.
     pub(super) received: BTreeSet<OperationId>,
     /// For the name of each origin, the number of broadcasts that were reported as missed.
@@ -52,7 +58,7 @@ pub(super) struct History {
     start: Instant,
     pub(super) processes: Vec<ProcessRecord>,
     pub(super) operations: Vec<Operation>,
-    /// The periods from each fault until the service was healthy again.
+    /// The periods from each fault until the service was healthy again. That of a present fault has no end yet.
     pub(super) faults: Vec<Range<Duration>>,
     /// Errors that only a fault can justify, each with its time.
     pub(super) complaints: Vec<(Duration, String)>,

@@ -1,9 +1,9 @@
-//! Seeds draw the life of a whole service, which is deployed, scaled, killed and partitioned while it works.
+//! Seeds draw the life of a whole service, which is deployed, scaled and hit by faults while it works.
 //!
 //! | module | contents | extend it with |
 //! |---|---|---|
 //! | `process` | the program, which uses broadcasts, a map, requests, an election and an ordered group | a new use of the library |
-//! | `fleet` | the supervisor, which starts and stops processes and draws their names and addresses | a new setting |
+//! | `fleet` | the supervisor, which starts and stops processes and draws their names, addresses and metadata | a new setting |
 //! | `steps` | the things that happen to the service | a new change or fault |
 //! | `history` | the record of what each process has sent and received | |
 //! | `checks` | what a user expects of that record | a new promise |
@@ -59,13 +59,14 @@ async fn live(sim: Simulation) {
     checks::expect_within(MINUTE, || checks::check_maps(&fleet)).await;
     checks::expect_within(MINUTE, || checks::check_deliveries(&fleet.history.lock())).await;
     checks::check_order(&fleet.history.lock());
+    checks::check_reported_misses(&fleet.history.lock());
     checks::check_complaints(&fleet.history.lock());
 }
 
 #[test]
 fn a_service_loses_nothing_and_never_hangs_while_its_members_come_and_go() {
     let first = read_number("RUMORMILL_FIRST_SEED").unwrap_or(0);
-    let count = read_number("RUMORMILL_SEED_COUNT").unwrap_or_else(|| choose_seeds(4, 100).end);
+    let count = read_number("RUMORMILL_SEED_COUNT").unwrap_or_else(|| choose_seeds(12, 100).end);
     let seeds = read_number("RUMORMILL_SEED").map_or(first..first + count, |seed| seed..seed + 1);
     let run = |seed| {
         simulate([seed], async |sim| {

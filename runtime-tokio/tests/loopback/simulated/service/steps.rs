@@ -7,7 +7,7 @@ use rumormill_tokio::simulation::Simulation;
 use tokio::time::sleep;
 
 use super::fleet::{Fleet, MEMBERS_MAX};
-use super::process::Process;
+use super::process::{Boot, Process};
 use super::{MINUTE, SECOND, draw};
 
 #[derive(Clone, Copy, Debug)]
@@ -40,6 +40,41 @@ pub(super) enum Fault {
     NewcomerCutOff,
     /// A process is killed, and a hasty handover follows, to a successor with the name of the killed process.
     HandoverAfterKill,
+    /// All processes lose their power. They start again at once, with snapshots of their maps, and before their network.
+    PowerCut { network_after: Duration },
+    /// A new process starts before its network.
+    LateNetwork { after: Duration },
+    /// The youngest process is frozen.
+    Pause { lasts: Duration, overlap: Overlap },
+    /// A firewall drops the datagrams of the youngest process.
+    BlockedUdp { lasts: Duration, overlap: Overlap },
+}
+
+/// An orderly change that happens during a fault.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Overlap {
+    Nothing,
+    Start,
+    Drain,
+}
+
+impl Overlap {
+    /// Makes the change, and calls `end_fault` after the time `lasts`, even if the change has not finished.
+    async fn run(self, fleet: &mut Fleet, lasts: Duration, end_fault: impl FnOnce()) {
+        let change = async {
+            sleep(SECOND).await;
+            match self {
+                Self::Nothing => {}
+                Self::Start => _ = fleet.start().await,
+                Self::Drain => fleet.stop(1, None).await,
+            }
+        };
+        let fault = async {
+            sleep(lasts).await;
+            end_fault();
+        };
+        tokio::join!(change, fault);
+    }
 }
 
 impl Step {
@@ -86,11 +121,15 @@ impl Step {
                 fleet.scale_to(fleet.running.len().min(MEMBERS_MAX - 1)).await;
                 fleet.restore_quorum().await;
                 let start = fleet.history.now();
+                fleet.history.lock().faults.push(start..Duration::MAX);
                 fault.inject(fleet).await;
                 fleet.sim.heal();
+                let healed_at = fleet.history.now();
                 fleet.restore_quorum().await;
                 let end = fleet.history.now();
-                fleet.history.lock().faults.push(start..end);
+                let recovery = end - healed_at;
+                assert!(recovery <= fleet.recovery_limit, "the recovery has taken {recovery:?}");
+                fleet.history.lock().faults.last_mut().unwrap().end = end;
             }
         }
     }
@@ -98,14 +137,19 @@ impl Step {
 
 impl Fault {
     pub(super) fn draw(sim: &Simulation) -> Self {
-        match sim.random(8) {
+        // These times lie on both sides of the timeouts of probes, streams, suspicions and the wait for seeds.
+        let lasts = SECOND * draw(sim, &[3, 12, 45]);
+        let overlap = draw(sim, &[Overlap::Nothing, Overlap::Start, Overlap::Drain]);
+        match sim.random(15) {
             0 | 1 => Self::Kill { pause: SECOND * draw(sim, &[0, 2, 15]) },
-            2 | 3 => {
-                Self::Partition { size: 1 + sim.random(2), lasts: SECOND * draw(sim, &[3, 12, 45]) }
-            }
+            2 | 3 => Self::Partition { size: 1 + sim.random(2), lasts },
             4 => Self::NewcomerDies { after: Duration::from_millis(sim.random(200) as u64) },
             5 => Self::NewcomerCutOff,
-            _ => Self::HandoverAfterKill,
+            6 | 7 => Self::HandoverAfterKill,
+            8 => Self::PowerCut { network_after: SECOND * draw(sim, &[0, 12, 45]) },
+            9 | 10 => Self::LateNetwork { after: lasts },
+            11 | 12 => Self::Pause { lasts, overlap },
+            _ => Self::BlockedUdp { lasts, overlap },
         }
     }
 
@@ -133,10 +177,32 @@ impl Fault {
                 fleet.sim.partition(&[&newcomer.name]);
                 sleep(15 * SECOND).await;
             }
+            Self::PowerCut { network_after } => {
+                cut_power(fleet).await;
+                sleep(network_after).await;
+            }
+            Self::LateNetwork { after } => {
+                let offline_among = Some(fleet.running.len() + 1);
+                fleet.start_with(Boot { snapshot: None, offline_among }).await;
+                sleep(after).await;
+            }
+            Self::Pause { lasts, overlap } => {
+                let sim = fleet.sim.clone();
+                let victim = Arc::clone(fleet.running.back().unwrap());
+                let now = fleet.history.now();
+                fleet.history.lock().processes[victim.id].paused = now..now + lasts;
+                sim.pause(&victim.name);
+                overlap.run(fleet, lasts, || sim.resume(&victim.name)).await;
+            }
+            Self::BlockedUdp { lasts, overlap } => {
+                let sim = fleet.sim.clone();
+                sim.block_udp(&fleet.running.back().unwrap().name);
+                overlap.run(fleet, lasts, || sim.heal()).await;
+            }
             Self::HandoverAfterKill => {
                 let name = kill_any(fleet).await;
                 fleet.scale_to(1).await;
-                let successor = fleet.start_as(name).await;
+                let successor = fleet.start_as(name, Boot::default()).await;
                 hand_over_hastily(fleet, &successor).await;
             }
         }
@@ -148,6 +214,22 @@ async fn replace_oldest(fleet: &mut Fleet, prefers_surge: bool) {
     let has_surge = size == 1 || prefers_surge && size < MEMBERS_MAX;
     fleet.scale_to(if has_surge { size + 1 } else { size - 1 }).await;
     fleet.scale_to(size).await;
+}
+
+/// Kills all processes, and starts as many without a network.
+async fn cut_power(fleet: &mut Fleet) {
+    let victims = fleet.running.clone();
+    victims.iter().for_each(|victim| fleet.sim.partition(&[&victim.name]));
+    for victim in &victims {
+        fleet.kill(victim).await;
+    }
+    sleep(5 * SECOND).await;
+    for victim in &victims {
+        let snapshot = Some(victim.map.snapshot());
+        fleet.start_with(Boot { snapshot, offline_among: Some(victims.len()) }).await;
+    }
+    // The first lookups have failed by now. Nobody is ready, so the name must list the processes that are not.
+    fleet.sim.set_dns("seeds", &fleet.running.iter().map(|it| &*it.name).collect::<Vec<_>>());
 }
 
 /// Kills a random process, and returns its name.
