@@ -5,6 +5,7 @@ use super::member::MemberState;
 use super::updates::Update;
 use crate::context::Context;
 use crate::event::EventKind;
+use crate::outbox::Load;
 use crate::time::Instant;
 
 /// Progress of the leave message.
@@ -52,12 +53,21 @@ impl Membership {
         }
         let leave = Update::Dead { member: self.me.id, from: self.me.name.clone() };
         self.updates.add_urgent(cx, &self.table, leave);
+        self.gossip_if_hurried(cx, until);
+    }
+
+    /// Sends the leave message at once if the leave may end before the next gossip tick.
+    fn gossip_if_hurried(&self, cx: &mut Context, until: Instant) {
+        if cx.params.gossip_interval.is_some_and(|interval| until <= cx.now + interval) {
+            self.gossip(cx, Load::Updates);
+        }
     }
 
     /// Stops sending the leave message at the time `until` at the latest, if the message is being sent.
-    pub(crate) fn shorten_leaving(&mut self, until: Instant) {
+    pub(crate) fn shorten_leaving(&mut self, cx: &mut Context, until: Instant) {
         if let Leaving::Until(deadline) = &mut self.leaving {
             *deadline = until.min(*deadline);
+            self.gossip_if_hurried(cx, until);
         }
     }
 

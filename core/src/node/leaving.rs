@@ -156,7 +156,7 @@ impl Node {
             drain.check_at = now;
         }
         self.serf.shorten_leave_intent(now + limit / 2);
-        self.membership.shorten_leaving(leave.ends_by);
+        self.membership.shorten_leaving(&mut self.cx, leave.ends_by);
         self.continue_leaving();
     }
 

@@ -126,3 +126,14 @@ fn the_last_holder_hands_over_to_a_successor_with_the_name_of_a_killed_member() 
         });
     }
 }
+
+#[test]
+fn a_leave_that_is_shorter_than_a_gossip_interval_is_announced() {
+    simulate(0..8, async |sim| {
+        let [ada, bob] = start_joined(&sim, ["ada", "bob"]).await;
+        sleep(2 * SECOND).await;
+        ada.leave_within(SECOND / 50).await?;
+        assert_eq!(bob.call(|node, _| node.member(b"ada").unwrap().state), MemberState::Left);
+        Ok(())
+    });
+}
