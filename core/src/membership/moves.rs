@@ -11,6 +11,9 @@
 //! A member gossips the claim only after its own check, so each hop of gossip would cost another check. B therefore
 //! *announces* the move to all members directly, and they check it at the same time. The announcement includes the leave
 //! message too, for members that have missed it.
+//!
+//! Suppose that C moves at the same time. Nobody lists C while B leaves, so C misses that leave, and B does not know C
+//! when it announces its move. B therefore also sends the announcement to the members that appear soon afterwards.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -82,6 +85,10 @@ struct MoveAnnouncement {
     left_at: Option<Incarnation>,
     rounds_sent: u32,
     next_at: Option<Instant>,
+    /// The time of the latest round.
+    sent_at: Option<Instant>,
+    /// Number of members that have appeared after a round, and have got a copy of their own.
+    late_recipients: usize,
 }
 
 impl Moves {
@@ -375,6 +382,7 @@ impl Membership {
     fn send_announcement(&mut self, cx: &mut Context) {
         let Some(announcement) = &mut self.moves.announcement else { return };
         announcement.rounds_sent += 1;
+        announcement.sent_at = Some(cx.now);
         announcement.next_at =
             (announcement.rounds_sent < ROUNDS).then(|| cx.now + round_pause(cx));
         // The probe order is random, so the members beyond the limit are a random part of the cluster.
@@ -382,6 +390,23 @@ impl Membership {
         let members = (0..order.len()).filter_map(|index| order.get(index));
         let is_live = |id| self.table.get(id).is_some_and(|record| record.state.is_live());
         for to in members.filter(|&id| id != self.me.id && is_live(id)).take(RECIPIENTS_MAX) {
+            cx.intend(Intent::AnnounceMove { to });
+        }
+    }
+
+    /// Sends the announcement to a member that has just appeared, and may still list our predecessor as alive.
+    pub(super) fn announce_move_to_newcomer(&mut self, cx: &mut Context, to: MemberId) {
+        let Some(MoveAnnouncement { left_at: Some(_), sent_at: Some(sent_at), .. }) =
+            self.moves.announcement
+        else {
+            return;
+        };
+        // After the longest suspicion, the member has found the predecessor dead by itself.
+        if cx.now < sent_at + self.suspicion_bounds(cx).max
+            && let Some(announcement) = &mut self.moves.announcement
+            && announcement.late_recipients < RECIPIENTS_MAX
+        {
+            announcement.late_recipients += 1;
             cx.intend(Intent::AnnounceMove { to });
         }
     }

@@ -395,6 +395,7 @@ impl Membership {
         self.on_address_announced(cx, id);
         let fact = self.joined_fact(id);
         cx.emit(fact);
+        self.announce_move_to_newcomer(cx, id);
     }
 
     fn update_member(
@@ -449,6 +450,7 @@ impl Membership {
         if !old_state.is_live() {
             let fact = self.joined_fact(id);
             cx.emit(fact);
+            self.announce_move_to_newcomer(cx, id);
             if old_state == MemberState::Dead {
                 self.record_return(cx, id, old_since);
             }

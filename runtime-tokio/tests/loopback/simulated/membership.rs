@@ -185,3 +185,31 @@ fn a_loop_that_watches_in_each_round_gets_the_set_once_a_second() {
         Ok(())
     });
 }
+
+#[test]
+fn members_whose_moves_overlap_soon_list_each_other_and_never_depart_again() {
+    simulate(0..8, async |sim| {
+        let [ada, bob, eve] = start_joined(&sim, HOSTS).await;
+        sleep(10 * SECOND).await;
+        let mut members = vec![ada];
+        for (old, addr) in [(bob, "10.7.0.1:7946"), (eve, "10.7.0.2:7946")] {
+            old.leave().await;
+            let moved =
+                Cluster::start(NodeOptions::quick(old.name().to_string().as_str(), addr)?).await?;
+            moved.join_hosts(["ada:7946"]).await?;
+            members.push(moved);
+            sleep(Duration::from_millis(200 * sim.seed())).await;
+        }
+        let addrs: Vec<_> = members.iter().map(Cluster::local_addr).collect();
+        let is_right = |member: &Cluster| member.members().iter().map(|it| &it.addr).eq(&addrs);
+        sim.wait_until(9 * SECOND, || members.iter().all(is_right)).await;
+        // A newcomer gets the leave messages of the predecessors, and must not apply them to the successors.
+        let joe = sim.start("joe").await;
+        let mut events = joe.events();
+        joe.join_hosts(["ada:7946"]).await?;
+        while let Ok(Some(event)) = timeout(5 * SECOND, events.next()).await {
+            assert!(!matches!(event.fact, EventKind::Left { .. }), "{event:?}");
+        }
+        Ok(())
+    });
+}
