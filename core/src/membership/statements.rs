@@ -425,6 +425,8 @@ impl Membership {
         let has_same_versions = record.versions == claim.versions;
         record.versions = claim.versions;
         record.incarnation = claim.incarnation;
+        // Without a boot epoch, a new incarnation is the only sign of a restart, so the readers of the table must see it.
+        let may_have_restarted = record.takes_envelopes() && record.advert().is_none();
         let is_new_boot = changed.as_ref().is_some_and(MetaChange::is_new_boot);
         if moved || !old_state.is_live() || is_new_boot {
             self.reachability.forget(id);
@@ -439,7 +441,7 @@ impl Membership {
             // The running probe went to the old address, so its failure would prove nothing.
             self.end_probe(cx, streams, seq);
         }
-        if changed.is_some() || !has_same_versions {
+        if changed.is_some() || !has_same_versions || may_have_restarted {
             self.table.note_change();
         }
         if old_state != MemberState::Alive {

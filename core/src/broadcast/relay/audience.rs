@@ -23,6 +23,7 @@ use crate::log::debug;
 use crate::membership::member::{MemberId, MemberState};
 use crate::membership::table::{Record, Table};
 use crate::time::Instant;
+use crate::wire::message::NodeAddr;
 
 /// Minimum time over which a laggard's speed is judged. It is also the longest interval between two heartbeats.
 const TRIAL: Duration = Duration::from_secs(2);
@@ -49,6 +50,9 @@ pub(super) struct Listing {
     pub(super) owed_from: u32,
     /// The time at which the member was found dead, and the first serial that was not settled then.
     absence: Option<(Instant, u32)>,
+    /// The address of a member that shows no boot epoch and has not left. At this address, a new incarnation may only be
+    /// a refutation.
+    untagged_addr: Option<NodeAddr>,
 }
 
 /// The beginning of the interval over which a laggard's speed is measured. Offsets count the bytes of the feed.
@@ -170,6 +174,9 @@ impl Audience {
                     self.laggards.remove(member).map_or(unsettled.start, |it| it.lacks.start);
                 listing.absence.get_or_insert((now, lacks_from));
             }
+            if record.is_some_and(|record| record.state == MemberState::Left) {
+                listing.untagged_addr = None;
+            }
             // A member that has forgotten this node's feed must not be told that it is owed the whole feed.
             record.is_some() && listing.absence.is_none_or(|(at, _)| now < at + FORGOTTEN_AFTER / 2)
         });
@@ -179,8 +186,23 @@ impl Audience {
         for (member, record) in table.iter().filter(|&(member, _)| is_peer(table, me, member)) {
             self.live += 1;
             let boot = boot_of(record);
-            let new = Listing { boot, owed_from: unsettled.end, absence: None };
+            let untagged_addr = record.advert().is_none().then_some(record.addr);
+            let new = Listing { boot, owed_from: unsettled.end, absence: None, untagged_addr };
             let listing = self.listings.entry(member).or_insert(new);
+            if listing.boot != boot
+                && untagged_addr.is_some()
+                && listing.untagged_addr == untagged_addr
+            {
+                // A member refutes its death after each partition, and must then learn what it has missed. We cannot tell
+                // that from a restart, so we still owe what the member lacked. A restarted member declines the old part.
+                let lacks_from = match (listing.absence, self.laggards.get(&member)) {
+                    (Some((_, serial)), _) => serial,
+                    (None, Some(laggard)) => laggard.lacks.start,
+                    (None, None) => unsettled.start,
+                };
+                listing.boot = boot;
+                listing.owed_from = listing.owed_from.max(lacks_from);
+            }
             if listing.boot != boot {
                 *listing = new;
                 self.laggards.remove(&member);

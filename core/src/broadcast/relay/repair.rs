@@ -218,6 +218,13 @@ impl RelayRoute {
         if !is_for_me {
             return;
         }
+        // Without our boot epoch, the origin cannot tell us from a predecessor. The broadcasts that it no longer keeps are
+        // older than a new member, so they are no loss of ours.
+        if self.requests.new_for(cx).is_some()
+            && self.me.and_then(|me| table.get(me)).is_some_and(|me| me.advert().is_none())
+        {
+            heartbeat.owed_from = heartbeat.owed_from.max(heartbeat.kept_from);
+        }
         if cx.params.repair.is_none() {
             heartbeat.kept_from = heartbeat.settled;
         }

@@ -22,6 +22,7 @@ mod map_promises;
 mod map_republishing;
 mod map_tombstones;
 mod membership;
+mod own_metadata;
 mod requests;
 mod rotation;
 mod service;

@@ -1,0 +1,53 @@
+//! Members whose metadata has a format of its own, and so shows neither a boot epoch nor that the member has maps.
+
+use rumormill::Channel;
+use rumormill_tokio::NodeOptions;
+use rumormill_tokio::simulation::simulate;
+use tokio::time::sleep;
+
+use super::*;
+
+const CHANNEL: Channel = Channel(1);
+
+async fn start(name: &str, host_number: u8) -> Cluster {
+    let addr = format!("10.7.0.{host_number}:7946");
+    let member = Cluster::start(NodeOptions::quick(name, addr.as_str()).unwrap()).await.unwrap();
+    member.call(|node, now| node.set_meta(now, b"version=1")).unwrap();
+    member
+}
+
+async fn start_pair() -> [Cluster; 2] {
+    let pair = [start("ada", 1).await, start("bob", 2).await];
+    pair[1].join_hosts(["ada:7946"]).await.unwrap();
+    sleep(10 * SECOND).await;
+    pair
+}
+
+#[test]
+fn a_member_counts_the_broadcasts_that_it_has_missed_but_not_those_before_its_restart() {
+    for restarts in [false, true] {
+        simulate(0..2, async |sim| {
+            let [ada, mut bob] = start_pair().await;
+            let eve = start("eve", 3).await;
+            eve.join_hosts(["ada:7946"]).await?;
+            sleep(SECOND).await;
+            sim.partition(&["bob"]);
+            for _ in 0..5 {
+                ada.broadcast(CHANNEL, b"news").await?;
+            }
+            sleep(MINUTE).await;
+            sim.heal();
+            if restarts {
+                sim.crash("bob").await;
+                bob = start("bob", 2).await;
+                bob.join_hosts(["ada:7946"]).await?;
+            }
+            sleep(MINUTE).await;
+            assert_eq!(
+                bob.call(|node, _| node.stats().rumors_missed),
+                if restarts { 0 } else { 5 }
+            );
+            Ok(())
+        });
+    }
+}
