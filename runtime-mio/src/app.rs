@@ -233,6 +233,7 @@ impl Ctl<'_> {
     /// Makes all nodes leave their clusters within [`LEAVE_LIMIT`], and then stops the loop.
     ///
     /// Each node first delivers what it has accepted. Other members then see a graceful leave instead of a failure.
+    /// A node that is added afterwards leaves at once.
     pub fn leave_and_stop(&mut self) {
         self.leave_and_stop_within(LEAVE_LIMIT);
     }

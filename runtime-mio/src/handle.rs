@@ -453,6 +453,22 @@ mod tests {
     }
 
     #[test]
+    fn a_node_that_is_added_during_the_leave_does_not_keep_the_loop_running() {
+        let (mut runtime, handle, first) = world("ada");
+        assert!(!runtime.node(first).is_leaving());
+        let leave_and_add = |nodes: &mut Nodes| {
+            nodes.leave_and_stop(LEAVE_LIMIT);
+            let options = NodeOptions::quick("bob", "127.0.0.1:0").unwrap();
+            nodes.add(options.bind_with(&crate::ExtraOptions::default()).unwrap()).unwrap();
+        };
+        handle.enqueue(Box::new(leave_and_add)).unwrap();
+        for _ in 0..10 {
+            runtime.turn(Some(Duration::from_millis(10))).unwrap();
+        }
+        assert!(runtime.is_stopped());
+    }
+
+    #[test]
     fn leave_and_stop_ends_a_loop_without_nodes_at_once() {
         let (mut runtime, _handle) = Runtime::new(LeaveLog::default()).unwrap();
         runtime.leave_and_stop().unwrap();

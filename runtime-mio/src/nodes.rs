@@ -53,6 +53,10 @@ impl Nodes {
         let key = self.next_key;
         self.next_key = key.next();
         self.all.push(NodeIo::start(key, bound, &mut self.common)?);
+        if self.is_leaving {
+            // The loop stops only when all nodes have left. The new node knows no member, so it needs no time.
+            self.call(key, |node, now| node.leave_within(now, Duration::ZERO));
+        }
         Ok(key)
     }
 
