@@ -62,21 +62,24 @@ impl Drop for EndGuard {
 
 impl Driver {
     /// Runs until the member has left or the last `Cluster` is dropped.
-    pub(crate) async fn run(
+    pub(crate) fn run(
         self,
         input: InputTask,
         mut clusters: mpsc::Receiver<()>,
         running: mpsc::Receiver<()>,
-    ) {
-        let shared = Arc::clone(&self.shared);
-        let _end = EndGuard { shared: Arc::clone(&shared), _running: running };
-        // Locals are dropped in reverse order, so this rebinding closes the listener before `_end` announces the exit.
-        // The application may then bind the same port again at once.
-        let input = input;
-        crate::environment::select! {
-            () = self.drive() => {}
-            () = input => {}
-            _ = clusters.recv() => {}
+    ) -> impl Future<Output = ()> + Send {
+        // The guard must exist before the first poll, because a runtime that shuts down may never poll the task.
+        let end = EndGuard { shared: Arc::clone(&self.shared), _running: running };
+        async move {
+            let _end = end;
+            // Locals are dropped in reverse order, so this rebinding closes the listener before `_end` announces the exit.
+            // The application may then bind the same port again at once.
+            let input = input;
+            crate::environment::select! {
+                () = self.drive() => {}
+                () = input => {}
+                _ = clusters.recv() => {}
+            }
         }
     }
 
