@@ -106,7 +106,7 @@ impl Cluster {
     ///
     /// Any task can call this on any clone, for example a task that waits for Ctrl-C. When the call returns, the port
     /// is free, and all subscriptions and watches have ended. If you cancel the call, the member may keep running and
-    /// reject new work. Repeat the call in that case.
+    /// reject new work. Repeat the call in that case. Each call keeps its own limit, so a second call can shorten a leave.
     ///
     /// # Errors
     ///
@@ -131,7 +131,12 @@ impl Cluster {
             shared.drain_groups(deadline),
             shared.drain_requests(deadline)
         );
-        self.call(|node, now| node.leave_within(now, limit.saturating_sub(start.elapsed())));
+        self.call(|node, now| {
+            let rest = limit.saturating_sub(start.elapsed());
+            node.leave_within(now, rest);
+            // An earlier call may have begun the node's leave with a later deadline.
+            node.shorten_leave(now, rest);
+        });
         self.ended().await;
         let abandoned = shared.lock().node.abandoned();
         let error = LeaveError {

@@ -137,3 +137,22 @@ fn a_leave_that_is_shorter_than_a_gossip_interval_is_announced() {
         Ok(())
     });
 }
+
+#[test]
+fn of_two_leaves_the_earlier_deadline_holds() {
+    for limits in [[MINUTE, SECOND], [2 * SECOND, MINUTE]] {
+        simulate(0..1, async |sim| {
+            let [ada, _bob] = start_joined(&sim, ["ada", "bob"]).await;
+            sim.partition(&["ada"]);
+            ada.broadcast(CHANNEL, b"news").await?;
+            let start = Instant::now();
+            let (first, second) = tokio::join!(ada.leave_within(limits[0]), async {
+                sleep(SECOND / 2).await;
+                ada.leave_within(limits[1]).await
+            });
+            assert!(start.elapsed() <= 2 * SECOND, "{:?}", start.elapsed());
+            assert_eq!([first.unwrap_err().broadcasts, second.unwrap_err().broadcasts], [1, 1]);
+            Ok(())
+        });
+    }
+}
