@@ -30,7 +30,8 @@ pub struct LeaveError {
     pub groups: Vec<String>,
     /// Number of requests whose callers were still waiting, and whose answers had not been sent.
     pub requests: u64,
-    /// Number of this member's broadcasts that may not have reached every live member.
+    /// Number of the application's broadcasts that may not have reached every live member. The traffic of maps and groups
+    /// counts neither here nor among the messages.
     pub broadcasts: u64,
     /// Number of reliable messages that were still queued at the end. Answers to requests are such messages too. A message
     /// that fails earlier is reported only to its sender.

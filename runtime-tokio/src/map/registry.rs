@@ -16,7 +16,7 @@ use tokio::time::{Instant as Clock, timeout, timeout_at};
 use super::completeness::LoadProgress;
 use super::discovery::Discovery;
 use super::error::HandoffError;
-use super::replication::{Replication, TombstoneLimits, addressed_map};
+use super::replication::{CHANNEL, Replication, TombstoneLimits, addressed_map};
 use super::service::{MapService, MapState, time};
 use crate::environment::entropy;
 use crate::figures::Figures;
@@ -252,7 +252,9 @@ impl Maps {
 
     /// Rejects further writes, and starts the handoff unless it is under way.
     fn start_handoff(&self) {
-        self.shared.call(|_, now| {
+        self.shared.call(|member, now| {
+            // The handoff alone judges whether values are lost. The other holders can fetch them from the heir.
+            member.node.exempt_from_drain(CHANNEL);
             let mut state = lock(&self.registry.state);
             if !std::mem::replace(&mut state.is_leaving, true) {
                 for mut map in state.services.values().map(|service| service.lock()) {

@@ -436,7 +436,9 @@ impl Shared {
         });
         // After a timeout, the statuses below show which groups are unfinished.
         let _ = tokio::time::timeout_at(deadline, drained).await;
-        let state = self.lock();
+        let mut state = self.lock();
+        // The groups report their own losses, so the node must neither wait for their messages again nor count them.
+        state.node.exempt_from_drain(CHANNEL);
         let groups = state.machines.groups.iter();
         let unfinished = groups.filter(|group| group.leave_status() != Some(LeaveStatus::Done));
         unfinished.map(|group| group.name.clone()).collect()

@@ -156,3 +156,23 @@ fn of_two_leaves_the_earlier_deadline_holds() {
         });
     }
 }
+
+#[test]
+fn a_silent_member_fails_a_leave_only_if_it_lacks_a_broadcast_of_the_application() {
+    for broadcasts in [0, 1] {
+        simulate(0..2, async |sim| {
+            let ([ada, _bob, _eve], maps) = start_with_maps(&sim, HOSTS).await;
+            sleep(2 * SECOND).await;
+            sim.block_udp("eve");
+            maps[0].set("key", "value")?;
+            for _ in 0..broadcasts {
+                ada.broadcast(CHANNEL, b"news").await?;
+            }
+            sleep(SECOND / 10).await;
+            let report = ada.leave_within(LEAVE_LIMIT).await.err();
+            assert_eq!(report.map(|it| it.broadcasts), (broadcasts > 0).then_some(broadcasts));
+            assert!(maps[1].get("key").is_some());
+            Ok(())
+        });
+    }
+}
