@@ -423,8 +423,8 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// [`BroadcastError`]; the message was not sent. The error is [`Left`](BroadcastError::Left) if the member has
-    /// begun to leave or has stopped, also during the wait.
+    /// [`BroadcastError`]; the message was not sent. The error is [`Left`](BroadcastError::Left) if a
+    /// [leave](Self::leave_within) has closed the broadcasts or the member has stopped, also during the wait.
     pub async fn broadcast(
         &self,
         channel: Channel,

@@ -3,7 +3,8 @@
 //! The order matters, because the other members stop listening to a member that has left. They no longer fetch its
 //! values, wait for its answers or ask it for lost broadcasts.
 //!
-//! All layers above the node drain at the same time and until the same deadline, so a layer that is stuck takes no time
+//! The handlers of accepted requests come first, because they may still write to maps, broadcast or send to groups.
+//! All layers above the node then drain at the same time and until the same deadline, so a layer that is stuck takes no time
 //! from the others. The node comes last, because it carries their messages.
 
 use std::fmt;
@@ -83,9 +84,11 @@ impl Cluster {
 
     /// Leaves the cluster gracefully within a time limit, stops the member, and reports what it has given up.
     ///
-    /// From this call on, the member rejects broadcasts and writes to maps. It refuses new and unread requests with
-    /// [`NotServed`](crate::RequestError::NotServed), so their callers can safely try another member. It then *drains*
-    /// the work that it has accepted:
+    /// From this call on, the member refuses new and unread requests with [`NotServed`](crate::RequestError::NotServed),
+    /// so their callers can safely try another member. While the application still works on requests that it has read,
+    /// maps, groups and broadcasts stay open, so that the handlers can store their results. They reject writes after the
+    /// last reply, or at once if there is no such request. They also do so after half of the [`drain_limit`], which is
+    /// 10 s of a limit of 25 s. The member then *drains* the work that it has accepted:
     ///
     /// - A member that stays receives all values of the [maps](Self::map). The last member with a map waits only if it
     ///   has heard from a successor. To wait for one that has yet to start, call [`hand_off`](Self::hand_off) first.
@@ -118,9 +121,14 @@ impl Cluster {
         let deadline = start + drain_limit(limit);
         let shared = self.shared();
         shared.call(|state, now| {
+            state.requests.start_draining(&mut state.node, now);
+        });
+        // A handler that hangs must leave time for the handoff, which can begin only after the last write.
+        let writes_end_by = start + drain_limit(limit) / 2;
+        shared.wait_for_handlers(writes_end_by).await;
+        shared.call(|state, _| {
             state.is_leaving = true;
             state.broadcasters.wake_all();
-            state.requests.start_draining(&mut state.node, now);
         });
         if shared.lock().node.live_members() == 1 {
             // The groups of a lone member would end at once. But its maps may have heard from a successor that is not

@@ -143,7 +143,8 @@ impl Group {
     ///
     /// # Errors
     ///
-    /// If the message is longer than 1 MiB, or the member has begun to leave or has stopped.
+    /// If the message is longer than 1 MiB, if a [leave](Cluster::leave_within) has closed the group, or if the member
+    /// has stopped.
     pub async fn send(&self, message: impl Into<Bytes>) -> io::Result<()> {
         let message = message.into();
         let sent = self.0.retry_with_node(|multicast, node, now| {

@@ -63,7 +63,7 @@ pub(crate) struct State {
     /// Calls of `broadcast` that wait for room in the node.
     pub(crate) broadcasters: Waitlist,
     pub(crate) seeds: Seeds,
-    /// Whether the application has begun to leave. The node learns of that only after the layers above it have drained.
+    /// Whether a leave has closed the broadcasts. The node learns of the leave only after the layers above it have drained.
     pub(crate) is_leaving: bool,
 }
 

@@ -180,11 +180,13 @@ impl Exchange {
 
     /// Number of answers that have not reached the node yet. Callers that are dead or have given up do not count.
     pub(super) fn count_unsent(&self, node: &Node, now: Instant) -> usize {
-        let may_wait = |to: &&ReturnAddress| {
-            to.deadline >= now
-                && node.member(to.member.as_bytes()).is_none_or(|caller| caller.state.is_live())
-        };
-        self.in_progress.iter().chain(self.outbox.list_waiting()).filter(may_wait).count()
+        let unsent = self.in_progress.iter().chain(self.outbox.list_waiting());
+        unsent.filter(|to| may_wait(node, now, to)).count()
+    }
+
+    /// Returns whether the application works on a request whose caller may still wait.
+    pub(super) fn has_busy_handler(&self, node: &Node, now: Instant) -> bool {
+        self.in_progress.iter().any(|to| may_wait(node, now, to))
     }
 
     /// Wakes all tasks that wait for an answer or a request, because the member has ended.
@@ -192,4 +194,10 @@ impl Exchange {
         self.pending.end();
         self.inboxes.values_mut().for_each(Inbox::wake);
     }
+}
+
+/// Returns whether the caller of a request has neither given up nor gone away.
+fn may_wait(node: &Node, now: Instant, to: &ReturnAddress) -> bool {
+    to.deadline >= now
+        && node.member(to.member.as_bytes()).is_none_or(|caller| caller.state.is_live())
 }

@@ -97,6 +97,22 @@ impl Cluster {
 }
 
 impl Shared {
+    /// Waits until the application has replied to the requests that it has read, but not beyond `deadline`.
+    pub(crate) async fn wait_for_handlers(&self, deadline: Clock) {
+        while Clock::now() < deadline {
+            let polled = self.polled.notified();
+            {
+                let state = self.lock();
+                if state.listeners.has_ended()
+                    || !state.requests.has_busy_handler(&state.node, self.now())
+                {
+                    return;
+                }
+            }
+            let _ = timeout_at(deadline, polled).await;
+        }
+    }
+
     /// Waits until the application has replied to the requests that it has read, and the callers have acknowledged the
     /// answers. Returns the number of answers that are still unsent at the deadline.
     ///

@@ -41,7 +41,8 @@ impl Cluster {
     ///
     /// [`leave`](Self::leave) drains the member. It refuses unread and new requests, whose callers learn that these have
     /// not run and can try another member. It then waits for your replies to the requests that you have read, so reply
-    /// to a request or drop it before you call `leave` in the same task.
+    /// to a request or drop it before you call `leave` in the same task. Store the result of a request before you reply,
+    /// because a leave [closes the maps](Self::leave_within) after the last reply.
     ///
     /// A request that crosses the leave message fails with [`MemberLost`](crate::RequestError::MemberLost). To avoid
     /// that, let callers find this member by a tag, and remove the tag a moment earlier, as `examples/cache.rs` does.

@@ -2,7 +2,7 @@
 
 use rumormill::{BroadcastError, Channel, Config, LEAVE_LIMIT, MemberState, Params};
 use rumormill_tokio::simulation::simulate;
-use rumormill_tokio::{NodeOptions, RequestError};
+use rumormill_tokio::{MapError, NodeOptions, Request, RequestError};
 use tokio::time::{Instant, sleep};
 
 use super::map_entries::start_with_maps;
@@ -63,10 +63,11 @@ fn a_leaving_member_finishes_a_slow_request_and_refuses_new_work() {
         let left = tokio::spawn(async move { leaver.leave_within(MINUTE).await });
         assert_eq!(unread.await?, Err(RequestError::NotServed));
         assert_eq!(ask().await?, Err(RequestError::NotServed));
-        assert_eq!(ada.broadcast(CHANNEL, b"late").await, Err(BroadcastError::Left));
         sleep(8 * SECOND).await;
+        ada.broadcast(CHANNEL, b"result").await?;
         request.reply("done");
         assert_eq!(slow.await??, "done");
+        assert_eq!(ada.broadcast(CHANNEL, b"late").await, Err(BroadcastError::Left));
         Ok(left.await??)
     });
 }
@@ -175,4 +176,29 @@ fn a_silent_member_fails_a_leave_only_if_it_lacks_a_broadcast_of_the_application
             Ok(())
         });
     }
+}
+
+/// Makes a member read a request, so that its leave lasts until the test drops the result.
+pub(super) async fn occupy(member: &Cluster) -> Request {
+    let mut requests = member.serve(CHANNEL).unwrap();
+    let caller = member.clone();
+    tokio::spawn(async move { caller.request(&caller.name(), CHANNEL, b"", MINUTE).await });
+    requests.next().await.unwrap()
+}
+
+#[test]
+fn a_handler_can_write_during_a_leave_but_cannot_starve_the_handoff() {
+    simulate(0..2, async |sim| {
+        let ([ada, _bob], maps) = start_with_maps(&sim, ["ada", "bob"]).await;
+        let _hanging = occupy(&ada).await;
+        let left = tokio::spawn(async move { ada.leave_within(LEAVE_LIMIT).await });
+        sleep(9 * SECOND).await;
+        maps[0].set("result", vec![1; 100_000])?;
+        sleep(2 * SECOND).await;
+        assert!(matches!(maps[0].set("late", ""), Err(MapError::Left)));
+        let error = left.await?.unwrap_err();
+        assert!(error.requests == 1 && error.maps.is_empty(), "{error}");
+        assert!(maps[1].get("result").is_some());
+        Ok(())
+    });
 }
