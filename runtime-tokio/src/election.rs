@@ -60,7 +60,8 @@ pub struct Election(MachineHandle<election::Election, Option<Leadership>>);
 impl Cluster {
     /// Joins the election with this name. All members that call this with the same name elect one leader.
     ///
-    /// The participants recognise each other by an internal tag.
+    /// The participants recognise each other by an internal tag. A member that [leaves](Self::leave_within) makes way for
+    /// another leader early, but votes until it has left.
     ///
     /// ```no_run
     /// use rumormill_tokio::ElectionMethod;
@@ -131,6 +132,7 @@ impl Cluster {
             |now, own| election::Election::new(now, own, terms),
             Box::new(move |_, _, event, unread| handle_event(event, unread)),
         )?;
+        handle.retire_on_leave(MachineKind::Election.tag(name)?);
         let name = name.to_owned();
         handle.report_figures(move |election, now, figures| {
             add_figures(figures, &name, election, now, changes.load(Ordering::Relaxed));

@@ -18,6 +18,9 @@ use crate::Cluster;
 /// Maximum limit of a leave: a year. A longer one could overflow the clocks.
 const LIMIT_MAX: Duration = Duration::from_secs(365 * 86_400);
 
+/// Maximum time for which a leader that refuses new requests keeps leading, so that its handlers can finish.
+const RESIGN_WITHIN: Duration = Duration::from_secs(3);
+
 /// Error of [`Cluster::leave_within`]: the member has left, but has given up some of the work that it had accepted.
 ///
 /// Nobody has confirmed that work, although a part of it may have arrived.
@@ -96,6 +99,9 @@ impl Cluster {
     /// - The application replies to the [requests](Self::serve) that it has read, and the answers arrive.
     /// - Queued [broadcasts](Self::broadcast) and [messages](Self::send) are delivered.
     ///
+    /// A [leader](Self::elect) resigns after its last reply, or after 3 s, unless it is the only participant. A handler that
+    /// runs for longer must therefore check [`leads`](crate::Election::leads) again before it acts as the leader.
+    ///
     /// The leave message is sent last, and [a part of the limit](drain_limit) is reserved for it. A member with nothing
     /// to drain sends it at once. Nobody acknowledges it, so members behind a partition see a failure instead.
     ///
@@ -125,6 +131,9 @@ impl Cluster {
         });
         // A handler that hangs must leave time for the handoff, which can begin only after the last write.
         let writes_end_by = start + drain_limit(limit) / 2;
+        // Resigning after the handlers keeps most of them from writing beside the next leader.
+        shared.wait_for_handlers(writes_end_by.min(start + RESIGN_WITHIN)).await;
+        shared.call(|state, now| state.machines.retire_from_elections(now));
         shared.wait_for_handlers(writes_end_by).await;
         shared.call(|state, _| {
             state.is_leaving = true;

@@ -35,6 +35,8 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(400);
 const BACKOFF_MAX: u32 = 4;
 /// Maximum random delay before a voter without a leader stands for election. The delay avoids split votes.
 const ELECTION_JITTER: Duration = Duration::from_millis(300);
+/// Time by which a retired voter stands later than the others. It covers a promise and two failed elections.
+const RETIRED_DELAY: Duration = Duration::from_secs(4);
 pub(crate) const NEVER: Instant = Instant::from_micros(u64::MAX);
 
 /// Maximum epoch. Higher epochs are rejected, so that incrementing an epoch cannot overflow.
@@ -229,6 +231,8 @@ pub struct Votes<K> {
     stand_at: Instant,
     /// Whether this voter becomes a candidate only when [`stand`](Self::stand) is called.
     is_manual: bool,
+    /// Whether this voter is about to leave, and so lets the others stand first.
+    is_retired: bool,
     /// Factor that multiplies the timeouts. It doubles with each failed election.
     backoff: u32,
     outbox: VecDeque<(K, VoteMessage)>,
@@ -251,6 +255,7 @@ impl<K: Clone + Ord> Votes<K> {
             promised_until,
             stand_at: promised_until,
             is_manual: false,
+            is_retired: false,
             backoff: 1,
             outbox: VecDeque::new(),
             rng: ChaCha8Rng::from_seed(seed),
@@ -409,6 +414,17 @@ impl<K: Clone + Ord> Votes<K> {
         self.follow(now + PROMISE + ATTEMPT_TIMEOUT, None);
     }
 
+    /// Gives up a leadership or a candidacy, and lets the others stand first from now on. This voter still votes.
+    pub(crate) fn retire(&mut self, now: Instant) {
+        if core::mem::replace(&mut self.is_retired, true) {
+            return;
+        }
+        match self.role {
+            Role::Follower(_) => self.reset_election_timeout(now),
+            Role::Candidate { .. } | Role::Leader { .. } => self.follow(now, None),
+        }
+    }
+
     /// Keeps this voter from becoming a candidate for about a round trip.
     pub(crate) fn postpone_candidacy(&mut self, now: Instant) {
         self.reset_election_timeout(now + ATTEMPT_TIMEOUT);
@@ -502,7 +518,8 @@ impl<K: Clone + Ord> Votes<K> {
         let spread = ELECTION_JITTER * self.backoff;
         let spread = u64::try_from(spread.as_micros()).unwrap_or(u64::MAX);
         let pause = Duration::from_micros(self.rng.next_u64() % spread);
-        let stand_at = self.promised_until.max(now) + pause;
+        let delay = if self.is_retired { RETIRED_DELAY } else { Duration::ZERO };
+        let stand_at = self.promised_until.max(now) + pause + delay;
         self.stand_at = if self.is_manual { NEVER } else { stand_at };
     }
 

@@ -17,6 +17,7 @@ use std::{fmt, io};
 use rumormill::wire::tags::Advert;
 use rumormill::{Channel, Event, Instant, Member, MetaError, Node, Tags};
 use rumormill_group::driver::GROUP_LEN_MAX;
+use rumormill_group::election::{Election, Leadership};
 use rumormill_group::multicast::{LeaveStatus, Multicast};
 use rumormill_group::{Machine, MachineDriver, Peer};
 
@@ -172,6 +173,8 @@ impl<M: Machine + Send + 'static, T: Send + 'static> MachineTask for Mutex<Runni
     }
 }
 
+type RunningElection = RunningMachine<Election, Option<Leadership>>;
+
 /// A multicast group. It outlives the application's handle until this member has drained and given up its seat.
 struct JoinedGroup {
     name: String,
@@ -205,6 +208,10 @@ impl JoinedGroup {
 pub(crate) struct Machines {
     all: Vec<(String, Weak<dyn MachineTask>)>,
     groups: Vec<JoinedGroup>,
+    /// The elections of this member, each with its tag.
+    elections: Vec<(String, Weak<Mutex<RunningElection>>)>,
+    /// The tags of the elections from which this member has withdrawn, although their machines still run.
+    withdrawn: BTreeSet<String>,
     /// Whether the member has begun to leave the cluster, and therefore all of its groups.
     is_leaving: bool,
     /// The machine that runs all maps of this member.
@@ -303,6 +310,16 @@ impl Machines {
         }
     }
 
+    /// Makes way for another leader in each election, because this member is leaving.
+    pub(crate) fn retire_from_elections(&mut self, now: Instant) {
+        for (tag, election) in std::mem::take(&mut self.elections) {
+            if election.upgrade().is_some_and(|it| lock(&it).driver.machine.retire(now)) {
+                self.withdrawn.insert(tag);
+                self.checked_meta = None;
+            }
+        }
+    }
+
     fn remove_dropped_groups(&mut self) {
         self.groups.retain(|group| match group.is_dropped().then(|| group.leave_status()).flatten() {
             Some(LeaveStatus::Done) => false,
@@ -361,7 +378,8 @@ impl Machines {
         &'a self,
         own: impl Iterator<Item = (&'a str, &'a str)>,
     ) -> Result<Vec<u8>, MetaError> {
-        let required: Vec<_> = own.chain(self.all.iter().map(|(name, _)| (&**name, ""))).collect();
+        let published = self.all.iter().filter(|(name, _)| !self.withdrawn.contains(name));
+        let required: Vec<_> = own.chain(published.map(|(name, _)| (&**name, ""))).collect();
         compose_meta(&required, self.has_maps)
     }
 
@@ -449,6 +467,15 @@ impl Shared {
 pub(crate) struct MachineHandle<M: Machine, T> {
     shared: Arc<Shared>,
     running: Arc<Mutex<RunningMachine<M, T>>>,
+}
+
+impl MachineHandle<Election, Option<Leadership>> {
+    /// Makes this member retire from the election with this tag when the member leaves.
+    pub(crate) fn retire_on_leave(&self, tag: String) {
+        let elections = &mut self.shared.lock().machines.elections;
+        elections.retain(|(_, election)| election.strong_count() > 0);
+        elections.push((tag, Arc::downgrade(&self.running)));
+    }
 }
 
 impl MachineHandle<Multicast, GroupEvent> {

@@ -60,6 +60,11 @@ pub(super) trait ElectionProtocol: fmt::Debug + Send {
         let _ = now;
     }
 
+    /// Makes way for another leader, if the algorithm can do that. The view has another live member.
+    fn retire(&mut self, now: Instant) {
+        let _ = now;
+    }
+
     /// Handles a change of the view. `joined` lists the new members. Other members may have left.
     fn on_view(&mut self, now: Instant, view: &GroupView, joined: &[Peer]) {
         let _ = (now, view, joined);

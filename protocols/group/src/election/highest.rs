@@ -5,11 +5,19 @@ use rumormill::Instant;
 use super::contest::{ElectionProtocol, GroupView};
 use crate::machine::Peer;
 
-#[derive(Debug)]
-pub(super) struct Highest;
+#[derive(Debug, Default)]
+pub(super) struct Highest {
+    /// Whether this member has withdrawn from the election, and only observes it.
+    is_retired: bool,
+}
 
 impl ElectionProtocol for Highest {
+    fn retire(&mut self, _: Instant) {
+        self.is_retired = true;
+    }
+
     fn leader(&self, _: Instant, view: &GroupView) -> Option<(Peer, Option<u64>)> {
-        Some((view.highest().clone(), None))
+        let leader = if self.is_retired { view.others().max()? } else { view.highest() };
+        Some((leader.clone(), None))
     }
 }

@@ -110,6 +110,10 @@ impl ElectionProtocol for Majority {
         Some(ballot.to_bytes())
     }
 
+    fn retire(&mut self, now: Instant) {
+        self.votes.retire(now);
+    }
+
     fn set_position(&mut self, position: Position) {
         self.votes.set_position(position);
     }

@@ -203,7 +203,7 @@ impl Election {
         let Terms { algorithm, expected, ballot, seed } = terms;
         let majority = |own| Majority::new(now, own, ballot, seed);
         let contest: Box<dyn ElectionProtocol> = match &algorithm {
-            Algorithm::Highest => Box::new(Highest),
+            Algorithm::Highest => Box::<Highest>::default(),
             Algorithm::Rendezvous { key } => Box::new(Rendezvous { key: key.clone() }),
             Algorithm::Bully => Box::new(Bully::new(now)),
             Algorithm::Ring => Box::new(Ring::new(now)),
@@ -251,6 +251,21 @@ impl Election {
     /// A voter never votes for a candidate that has less progress than the voter itself.
     pub fn set_position(&mut self, position: Position) {
         self.contest.set_position(position);
+    }
+
+    /// Makes way for another leader, because this member is about to leave. A sole candidate keeps leading.
+    ///
+    /// With [`Votes`](Algorithm::Votes), the member keeps voting, because the quorum may need its vote. It stands again
+    /// only if nobody else is elected for some seconds. [`Highest`](Algorithm::Highest) has no messages, so the call returns
+    /// `true` to say that you must take this member out of the others' views. The other algorithms ignore the call.
+    #[doc(hidden)]
+    pub fn retire(&mut self, now: Instant) -> bool {
+        if self.view.others().next().is_none() {
+            return false;
+        }
+        self.contest.retire(now);
+        self.collect_outputs(now);
+        self.algorithm == Algorithm::Highest
     }
 
     /// Returns the leader, with the epoch if a majority has agreed.

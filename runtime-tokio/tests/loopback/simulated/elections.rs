@@ -143,3 +143,46 @@ fn the_highest_name_leads_on_each_side_of_a_partition_and_alone_afterwards() {
         Ok(())
     });
 }
+
+#[test]
+fn a_draining_leader_makes_way_and_still_votes() {
+    for method in [ElectionMethod::majority_of(2, "chief.vote"), ElectionMethod::highest_name()] {
+        simulate(0..3, async |sim| {
+            let members = start_joined(&sim, ["ada", "bob"]).await;
+            let elections = members.each_ref().map(|it| it.elect("chief", method.clone()).unwrap());
+            sleep(10 * SECOND).await;
+            let old = leaders(&elections)[0];
+            let leaver = members[old].clone();
+            let _request = leaving::occupy(&leaver).await;
+            tokio::spawn(async move { leaver.leave().await });
+            sleep(2 * SECOND).await;
+            assert_eq!(leaders(&elections), [old], "the handler has had no time");
+            sleep(3 * SECOND).await;
+            assert_eq!(leaders(&elections), [1 - old]);
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn a_draining_member_leads_if_no_voter_stays() {
+    for (size, settles_within) in [(1, 4 * SECOND), (2, 12 * SECOND)] {
+        simulate(0..2, async |sim| {
+            let members = start_joined(&sim, ["ada", "bob"]).await;
+            let method = ElectionMethod::majority_of(size, "chief.vote");
+            let voters = members[..size].iter();
+            let elections: Vec<_> =
+                voters.map(|it| it.elect("chief", method.clone()).unwrap()).collect();
+            sleep(10 * SECOND).await;
+            for member in members {
+                tokio::spawn(async move {
+                    let _request = leaving::occupy(&member).await;
+                    member.leave().await;
+                });
+            }
+            sleep(settles_within).await;
+            assert_eq!(leaders(&elections).len(), 1);
+            Ok(())
+        });
+    }
+}
