@@ -218,7 +218,7 @@ impl DriverLoop<'_> {
                 Output::Timer(wake_at) => {
                     let (shared, now) = (&self.driver.shared, self.driver.shared.now());
                     if state.machines.turn(&mut state.node, now, shared)
-                        || state.requests.retry_answers(&mut state.node, now)
+                        || state.requests.send_waiting(&mut state.node, now)
                         || state.seeds.poll(&mut state.node, now, &|job| shared.spawn_lookup(job))
                     {
                         continue;

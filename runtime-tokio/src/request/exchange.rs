@@ -2,6 +2,7 @@
 //! their callers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use bytes::Bytes;
 use rumormill::{Channel, Event, EventKind, Instant, MessageFailure, Node, NodeName, Sender};
@@ -11,6 +12,9 @@ use super::inbox::{Inbox, ReturnAddress};
 use super::message::{CHANNEL, Message, Refusal};
 use super::outbox::Outbox;
 use super::pending::PendingRequests;
+
+/// Maximum time for which the reply to an inquiry waits until this member lists the caller.
+const INQUIRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Requests and answers of one member.
 #[derive(Debug)]
@@ -104,6 +108,19 @@ impl Exchange {
             Some(Message::Refusal { id, reason }) => {
                 self.pending.finish(id, from, Err(reason.into()));
             }
+            Some(Message::Inquiry { id }) => {
+                let unread = self.inboxes.values().flat_map(Inbox::list_unread);
+                if !self
+                    .in_progress
+                    .iter()
+                    .chain(unread)
+                    .any(|to| to.id == id && to.member == *from)
+                {
+                    let to =
+                        ReturnAddress { member: from.clone(), id, deadline: now + INQUIRY_TIMEOUT };
+                    self.refuse(node, now, to, Refusal::Unknown);
+                }
+            }
             None => return false,
         }
         true
@@ -126,6 +143,8 @@ impl Exchange {
                 (true, _) => RequestError::MemberLost,
             };
             self.pending.finish(id, to, Err(error));
+        } else if let Some(Message::Inquiry { id }) = message {
+            self.pending.on_inquiry_failed(id);
         } else if let Some(Message::Answer { id, .. } | Message::Refusal { id, .. }) = message
             && matches!(
                 reason,
@@ -165,9 +184,9 @@ impl Exchange {
         }
     }
 
-    /// Offers the waiting answers to the node again. Returns whether the node may have new output.
-    pub(crate) fn retry_answers(&mut self, node: &mut Node, now: Instant) -> bool {
-        self.outbox.retry(node, now)
+    /// Offers the waiting answers to the node again, and sends due inquiries. Returns whether the node may have new output.
+    pub(crate) fn send_waiting(&mut self, node: &mut Node, now: Instant) -> bool {
+        self.outbox.retry(node, now) || self.pending.send_inquiries(node, now)
     }
 
     /// Refuses the unread requests and all later ones. An application that shuts down may never read them.

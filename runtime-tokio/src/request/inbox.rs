@@ -48,6 +48,11 @@ impl Inbox {
         Ok(())
     }
 
+    /// Iterates over the callers of the unread requests.
+    pub(super) fn list_unread(&self) -> impl Iterator<Item = &ReturnAddress> {
+        self.requests.iter().map(|(address, _)| address)
+    }
+
     /// Removes the oldest request whose caller may still wait.
     pub(super) fn pop(&mut self, now: Instant) -> Option<(ReturnAddress, Bytes)> {
         self.drop_expired(now);

@@ -5,6 +5,7 @@
 //! | request | `0`, id (8 bytes), channel (2), timeout in milliseconds (4), payload |
 //! | answer | `1`, id (8), payload |
 //! | refusal | `2`, id (8), reason (1) |
+//! | inquiry | [`INQUIRY`], id (8) |
 
 use std::time::Duration;
 
@@ -17,6 +18,9 @@ pub(super) const CHANNEL: Channel = Channel(0xfff3);
 /// Prefix of each message. Earlier releases let applications use this channel, so messages without the prefix are still
 /// delivered to the application.
 const MAGIC: &[u8] = b"\xffreq";
+/// Start of an inquiry. Release 0.1.6 hands an unknown kind of message to its application, so an inquiry looks like the
+/// refusal of a request that nobody has made.
+const INQUIRY: &[u8] = &[2, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff];
 /// Bytes that precede the payload of a request.
 pub(super) const REQUEST_OVERHEAD: usize = MAGIC.len() + 15;
 
@@ -31,6 +35,8 @@ pub(super) enum Refusal {
     Overloaded = 1,
     Dropped = 2,
     AnswerTooLarge = 3,
+    /// The answer to an inquiry about a request that this process does not have.
+    Unknown = 4,
 }
 
 impl From<Refusal> for RequestError {
@@ -40,15 +46,31 @@ impl From<Refusal> for RequestError {
             Refusal::Overloaded => Self::Overloaded,
             Refusal::Dropped => Self::Dropped,
             Refusal::AnswerTooLarge => Self::AnswerTooLarge,
+            Refusal::Unknown => Self::MemberLost,
         }
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Message<'a> {
-    Request { id: RequestId, channel: Channel, timeout: Duration, payload: &'a [u8] },
-    Answer { id: RequestId, payload: &'a [u8] },
-    Refusal { id: RequestId, reason: Refusal },
+    Request {
+        id: RequestId,
+        channel: Channel,
+        timeout: Duration,
+        payload: &'a [u8],
+    },
+    Answer {
+        id: RequestId,
+        payload: &'a [u8],
+    },
+    Refusal {
+        id: RequestId,
+        reason: Refusal,
+    },
+    /// Asks a member that may have restarted to refuse the request, unless the member still has it.
+    Inquiry {
+        id: RequestId,
+    },
 }
 
 impl<'a> Message<'a> {
@@ -62,6 +84,7 @@ impl<'a> Message<'a> {
                     .concat()
             }
             Self::Answer { id, payload } => [MAGIC, &[1], &id.0.to_be_bytes(), payload].concat(),
+            Self::Inquiry { id } => [MAGIC, INQUIRY, &id.0.to_be_bytes()].concat(),
             Self::Refusal { id, reason } => {
                 [MAGIC, &[2], &id.0.to_be_bytes(), &[reason as u8]].concat()
             }
@@ -70,7 +93,11 @@ impl<'a> Message<'a> {
 
     /// Returns `None` for a message that is truncated or of an unknown kind.
     pub(super) fn decode(bytes: &'a [u8]) -> Option<Self> {
-        let (kind, rest) = bytes.strip_prefix(MAGIC)?.split_first()?;
+        let body = bytes.strip_prefix(MAGIC)?;
+        if let Some(id) = body.strip_prefix(INQUIRY) {
+            return Some(Self::Inquiry { id: RequestId(u64::from_be_bytes(*id.first_chunk()?)) });
+        }
+        let (kind, rest) = body.split_first()?;
         let (id, rest) = rest.split_first_chunk()?;
         let id = RequestId(u64::from_be_bytes(*id));
         match kind {
@@ -87,6 +114,7 @@ impl<'a> Message<'a> {
                     0 => Refusal::NotServed,
                     1 => Refusal::Overloaded,
                     3 => Refusal::AnswerTooLarge,
+                    4 => Refusal::Unknown,
                     // A later release may add reasons. The caller must then assume that the request has run.
                     _ => Refusal::Dropped,
                 };

@@ -155,7 +155,9 @@ impl Shared {
             let state = &mut *self.lock();
             state.requests.on_message(&mut state.node, self.now(), to, &message.into());
         } else {
-            let queued = self.send_when_room(to, CHANNEL, &message, |_, _| ());
+            let queued = self.send_when_room(to, CHANNEL, &message, |state, _| {
+                state.requests.pending.on_queued(&state.node, to, id);
+            });
             tokio::select! {
                 biased;
                 // The recipient may fail, or this member may stop, while the request waits for room in the queue.

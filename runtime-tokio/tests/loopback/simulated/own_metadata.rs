@@ -1,8 +1,8 @@
 //! Members whose metadata has a format of its own, and so shows neither a boot epoch nor that the member has maps.
 
 use rumormill::Channel;
-use rumormill_tokio::NodeOptions;
 use rumormill_tokio::simulation::simulate;
+use rumormill_tokio::{NodeOptions, RequestError};
 use tokio::time::sleep;
 
 use super::*;
@@ -50,4 +50,29 @@ fn a_member_counts_the_broadcasts_that_it_has_missed_but_not_those_before_its_re
             Ok(())
         });
     }
+}
+
+#[test]
+fn a_request_survives_a_new_incarnation_of_its_recipient_but_not_a_restart() {
+    simulate(0..2, async |sim| {
+        let [ada, bob] = start_pair().await;
+        let mut requests = bob.serve(CHANNEL)?;
+        let [read, unread, lost] = [(); 3].map(|()| {
+            let (caller, to) = (ada.clone(), bob.name());
+            tokio::spawn(async move { caller.request(&to, CHANNEL, b"", MINUTE).await })
+        });
+        let request = requests.next().await.unwrap();
+        bob.call(|node, now| node.set_meta(now, b"version=1"))?;
+        sleep(3 * SECOND).await;
+        request.reply("first");
+        requests.next().await.unwrap().reply("second");
+        assert_eq!([read.await??, unread.await??], ["first", "second"]);
+
+        sim.crash("bob").await;
+        let bob = start("bob", 2).await;
+        bob.join_hosts(["ada:7946"]).await?;
+        sim.wait_until(3 * SECOND, || lost.is_finished()).await;
+        assert_eq!(lost.await?, Err(RequestError::MemberLost));
+        Ok(())
+    });
 }
