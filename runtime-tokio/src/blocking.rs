@@ -536,6 +536,12 @@ impl Cluster {
         self.runtime.block_on(self.inner.hand_off(timeout))
     }
 
+    /// Returns whether no seed has answered yet; see [`rumormill_tokio::Cluster`](crate::Cluster::awaits_seed).
+    #[must_use]
+    pub fn awaits_seed(&self) -> bool {
+        self.inner.awaits_seed()
+    }
+
     /// Leaves the cluster gracefully within 25 s; see [`rumormill_tokio::Cluster`](crate::Cluster::leave).
     ///
     /// Any thread can call this on any clone. When the call returns, the member has stopped, its port is free, and all

@@ -94,7 +94,7 @@ impl Cluster {
     /// Waits until a seed has answered, and until this member's [maps](Self::map) have loaded the values of the other
     /// members. If a member stays silent for 10 s, the call succeeds with maps that are
     /// [incomplete](crate::Map::is_incomplete). The member retries each seed in the background, even if this call fails
-    /// or is cancelled.
+    /// or is cancelled. Until a seed answers, the maps of a lone member are incomplete, for at most 30 s.
     ///
     /// A member retries at most 64 seeds. Only the first 64 of the list are used, and they evict the oldest seeds of
     /// earlier calls if necessary.
@@ -161,6 +161,16 @@ impl Cluster {
         self.join_resolved(hosts, Arc::new(move |host| resolve(own, host))).await
     }
 
+    /// Returns whether this member has begun to [join](Self::join), and is still alone because no seed has answered.
+    ///
+    /// A map waits only 30 s for a seed, so that the first member of a cluster becomes ready. If your member must never
+    /// serve without the cluster's values, check this method in its readiness probe, beside
+    /// [`Map::is_incomplete`](crate::Map::is_incomplete).
+    #[must_use]
+    pub fn awaits_seed(&self) -> bool {
+        self.maps().awaits_seed()
+    }
+
     /// Follows names that have a resolver of their own, as [`join_hosts`](Self::join_hosts) does, and returns at once.
     #[doc(hidden)]
     pub fn follow_seeds(&self, names: Vec<HostName>) {
@@ -200,7 +210,10 @@ impl Cluster {
         }
         self.follow_seeds(names);
         match unknown {
-            Some(error) if seeds.is_empty() => return Err(error),
+            Some(error) if seeds.is_empty() => {
+                self.maps().on_join(true);
+                return Err(error);
+            }
             Some(error) => tracing::warn!(%error, "a seed has no address"),
             None => {}
         }
@@ -221,6 +234,7 @@ impl Cluster {
         let mut events = self.shared().lock().listeners.add();
         let own = self.check_running()?;
         let mut others = seeds.iter().copied().filter(|seed| *seed != own);
+        self.maps().on_join(others.clone().next().is_some());
         let leases: Vec<_> = self.shared().call(|state, now| {
             others.clone().filter_map(|seed| state.seeds.add(&mut state.node, now, seed)).collect()
         });

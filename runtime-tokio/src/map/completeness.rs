@@ -8,7 +8,45 @@
 //! each other, and agree that the map is empty. Then they meet A, whose copy is older than both of theirs. They are
 //! incomplete until they have the values of A.
 
+use std::time::Duration;
+
+use rumormill::Instant;
+
 use super::replication::Holders;
+
+/// Maximum time for which a map waits for a seed. The first member of a cluster may have seeds that are started only
+/// once it is ready, so the wait must end.
+const SEED_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The wait of a lone member for the first answer of a seed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum SeedWait {
+    /// The member has no seeds, or a seed has answered.
+    #[default]
+    Idle,
+    /// The copies that have met no holder are incomplete until this time.
+    Until(Instant),
+    /// No seed has answered, but the copies no longer wait.
+    Overdue,
+}
+
+impl SeedWait {
+    /// Begins the wait, and returns whether it is new. A program that repeats its `join` must not prolong the wait.
+    pub(super) fn begin(&mut self, now: Instant) -> bool {
+        let is_new = *self == Self::Idle;
+        if is_new {
+            *self = Self::Until(now + SEED_TIMEOUT);
+        }
+        is_new
+    }
+
+    pub(super) const fn deadline(self) -> Option<Instant> {
+        match self {
+            Self::Until(at) => Some(at),
+            Self::Idle | Self::Overdue => None,
+        }
+    }
+}
 
 /// State of a copy's loading at one moment.
 #[derive(Clone, Copy, Debug)]
@@ -19,6 +57,7 @@ pub(super) struct LoadProgress {
     pub(super) has_silent_member: bool,
     /// Whether the wait for answers is over, and all reported values have arrived.
     pub(super) has_values: bool,
+    pub(super) seeds: SeedWait,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,8 +92,9 @@ impl Completeness {
         }
     }
 
-    /// Handles the answer of a seed, which may come long after `join` has failed.
-    pub(super) fn on_seed_reached(&mut self) {
+    /// Reloads a copy that has met no holder. Call this when a join begins, and when a seed answers, which may be long
+    /// after `join` has failed.
+    pub(super) fn reload_if_alone(&mut self) {
         // Established members reach seeds too, whenever a newcomer appears in DNS.
         if !self.has_met_holder {
             self.reload();
@@ -74,10 +114,11 @@ impl Completeness {
     /// Advances a copy that is not complete yet.
     pub(super) fn advance(&mut self, progress: LoadProgress) {
         let has_asked = progress.has_silent_member || self.stage == Stage::Unanswered;
+        let awaits_seed = !self.has_met_holder && progress.seeds.deadline().is_some();
         self.stage = if has_asked && !progress.has_answer {
             // This outlasts the silent members. If all of them seem to die, it is probably we who are cut off.
             Stage::Unanswered
-        } else if progress.has_values && !progress.has_silent_member {
+        } else if progress.has_values && !progress.has_silent_member && !awaits_seed {
             Stage::Complete
         } else {
             Stage::Loading

@@ -264,13 +264,16 @@ impl Map {
     /// A copy is incomplete in these cases, and becomes complete when the missing answers and values arrive:
     ///
     /// - It is still loading.
+    /// - No seed has answered, and this copy has met no other. This case ends after 30 s, because the member may be the
+    ///   first of its cluster: see [`Cluster::awaits_seed`](crate::Cluster::awaits_seed).
     /// - A live member that has maps has not answered, for example because it has not accepted this member's new
     ///   address yet. If that member fails or leaves, the answers of the others suffice, but there must be at least one.
     /// - All members that had some of the values went away, or this copy is full.
     ///
     /// Check this after [`Cluster::map`](crate::Cluster::map) and [`Cluster::join`](crate::Cluster::join) have
-    /// succeeded, for example in a readiness probe. A complete copy stays complete while other members come and go. It
+    /// returned, for example in a readiness probe. A complete copy stays complete while other members come and go. It
     /// loads again only if `join` finds further members, or if it meets a copy that is older than all that it knew.
+    /// A copy that has never met another one also loads again when a join begins, and when a seed answers.
     #[must_use]
     pub fn is_incomplete(&self) -> bool {
         !self.service.lock().completeness.is_complete()

@@ -13,7 +13,7 @@ use rumormill::{Event, EventKind, Instant, MetaError, Node, Sender};
 use tokio::sync::Notify;
 use tokio::time::{Instant as Clock, timeout, timeout_at};
 
-use super::completeness::LoadProgress;
+use super::completeness::{LoadProgress, SeedWait};
 use super::discovery::Discovery;
 use super::error::HandoffError;
 use super::replication::{CHANNEL, Replication, TombstoneLimits, addressed_map};
@@ -45,6 +45,7 @@ struct RegistryState {
     discovery: Discovery,
     services: BTreeMap<String, Arc<MapService>>,
     tombstones: TombstoneLimits,
+    seeds: SeedWait,
     /// Whether the handoff has started.
     is_leaving: bool,
     has_ended: bool,
@@ -53,11 +54,11 @@ struct RegistryState {
 impl MachineTask for Registry {
     fn on_event(&self, node: &mut Node, now: Instant, event: &Event) -> bool {
         let mut state = lock(&self.state);
-        if matches!(event.fact, EventKind::SeedReached { .. }) {
-            state
-                .services
-                .values()
-                .for_each(|service| service.lock().completeness.on_seed_reached());
+        // A seed that finds us first is never dialled, because it is a member by then.
+        let is_found = state.seeds == SeedWait::Overdue && node.live_members() > 1;
+        if is_found || matches!(event.fact, EventKind::SeedReached { .. }) {
+            state.seeds = SeedWait::Idle;
+            state.reload_lone_maps();
         }
         let Some(name) = addressed_map(event) else {
             return state.discovery.on_event(node, now, event);
@@ -73,7 +74,16 @@ impl MachineTask for Registry {
     }
 
     fn turn(self: Arc<Self>, node: &mut Node, now: Instant, _: &Arc<Shared>) {
-        let RegistryState { discovery, services, is_leaving, .. } = &mut *lock(&self.state);
+        let RegistryState { discovery, services, seeds, is_leaving, .. } = &mut *lock(&self.state);
+        if seeds.deadline().is_some_and(|at| at <= now) {
+            let is_alone = node.live_members() == 1;
+            *seeds = if is_alone { SeedWait::Overdue } else { SeedWait::Idle };
+            if is_alone && !services.is_empty() {
+                tracing::warn!(
+                    "no seed has answered, so the maps count as complete without the cluster's values"
+                );
+            }
+        }
         if *is_leaving && services.values().any(|it| !it.lock().replication.is_handed_off()) {
             discovery.admit_successors(node, now);
         }
@@ -95,7 +105,7 @@ impl MachineTask for Registry {
             service.watches.expire();
         }
         for (name, service) in services {
-            update_completeness(&mut service.lock(), name, discovery, node, now);
+            update_completeness(&mut service.lock(), name, discovery, *seeds, node, now);
         }
         self.progress.notify_waiters();
     }
@@ -103,7 +113,7 @@ impl MachineTask for Registry {
     fn wake_at(&self) -> Option<Instant> {
         let state = lock(&self.state);
         let maps = state.services.values().map(|service| service.lock().replication.wake_at());
-        maps.chain(state.discovery.wake_at()).min()
+        maps.chain(state.discovery.wake_at()).chain(state.seeds.deadline()).min()
     }
 
     fn end(&self) {
@@ -197,10 +207,11 @@ impl Maps {
         let is_loaded = |state: &RegistryState, node: &Node| {
             let now = self.shared.now();
             let mut map = service.lock();
-            update_completeness(&mut map, name, &state.discovery, node, now);
+            update_completeness(&mut map, name, &state.discovery, state.seeds, node, now);
             state.discovery.is_complete(node, now, name) && map.replication.is_loaded()
         };
         self.wait_until(is_loaded).await;
+        let awaits_seed = self.awaits_seed();
         let unanswered = lock(&self.registry.state).discovery.count_silent(name);
         let mut map = service.lock();
         map.was_loaded = true;
@@ -213,6 +224,11 @@ impl Maps {
                 map = name,
                 members,
                 "some members have not answered: the map may lack their values until they do"
+            );
+        } else if awaits_seed {
+            tracing::warn!(
+                map = name,
+                "no seed has answered: the map may lack the cluster's values"
             );
         } else {
             tracing::warn!(
@@ -234,6 +250,27 @@ impl Maps {
             }
             progress.await;
         }
+    }
+
+    /// Handles the start of a join. `has_seeds` is false if the list names nobody but this member.
+    pub(crate) fn on_join(&self, has_seeds: bool) {
+        self.shared.call(|member, now| {
+            let mut state = lock(&self.registry.state);
+            if !has_seeds {
+                state.seeds = SeedWait::Idle;
+                return;
+            }
+            // A member that is in a cluster already must not become unready because of a further seed.
+            if member.node.live_members() == 1 && state.seeds.begin(now) {
+                state.reload_lone_maps();
+            }
+        });
+    }
+
+    /// Returns whether this member has begun to join, and has met no other member yet.
+    pub(crate) fn awaits_seed(&self) -> bool {
+        let is_alone = self.shared.lock().node.live_members() == 1;
+        is_alone && lock(&self.registry.state).seeds != SeedWait::Idle
     }
 
     /// Makes all maps incomplete until they have the values of the members that a join has found.
@@ -295,6 +332,7 @@ fn update_completeness(
     map: &mut MapState,
     name: &str,
     discovery: &Discovery,
+    seeds: SeedWait,
     node: &Node,
     now: Instant,
 ) {
@@ -311,10 +349,15 @@ fn update_completeness(
         has_values: discovery.is_complete(node, now, name)
             && replication.is_loaded()
             && !replication.is_incomplete(),
+        seeds,
     });
 }
 
 impl RegistryState {
+    fn reload_lone_maps(&self) {
+        self.services.values().for_each(|service| service.lock().completeness.reload_if_alone());
+    }
+
     fn check_handoff(&self) -> Result<(), HandoffError> {
         let failed =
             self.services.iter().filter(|(_, service)| !service.lock().replication.is_handed_off());

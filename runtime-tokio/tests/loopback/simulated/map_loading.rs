@@ -96,3 +96,40 @@ fn newcomers_that_have_found_only_each_other_load_again_when_the_cluster_finds_t
         Ok(())
     });
 }
+
+#[test]
+fn a_first_member_waits_half_a_minute_for_its_seeds_however_often_it_joins() {
+    for seed in ["10.7.0.1:7946", "bob:7946"] {
+        simulate(0..1, async |sim| {
+            let ada = sim.start("ada").await;
+            let map = ada.map("flags").await?;
+            let start = Instant::now();
+            while start.elapsed() < 15 * SECOND {
+                assert!(ada.join_hosts([seed]).await.is_err() && map.is_incomplete());
+                sleep(SECOND).await;
+            }
+            sim.wait_until(MINUTE, || !map.is_incomplete()).await;
+            assert_eq!((start.elapsed().as_secs(), ada.awaits_seed()), (30, true));
+            let options = rumormill_tokio::NodeOptions::quick("bob", "10.7.0.1:7946")?;
+            let bob = Cluster::start(options).await?;
+            bob.join_hosts(["ada:7946"]).await?;
+            sim.wait_until(MINUTE, || !ada.awaits_seed() && !map.is_incomplete()).await;
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn neither_a_founder_nor_an_established_member_waits_for_a_seed() {
+    simulate(0..1, async |sim| {
+        let ada = sim.start("ada").await;
+        let map = ada.map("flags").await?;
+        ada.join_hosts(["ada:7946"]).await?;
+        assert!(!map.is_incomplete() && !ada.awaits_seed());
+        let bob = sim.start("bob").await;
+        bob.join_hosts(["ada:7946"]).await?;
+        assert!(ada.join_hosts(["10.7.0.1:7946"]).await.is_err());
+        assert!(!map.is_incomplete() && !ada.awaits_seed());
+        Ok(())
+    });
+}
