@@ -257,6 +257,8 @@ impl Cluster {
     ///
     /// A member that has never opened a map may be another program that never answers. The call waits at most one
     /// second for such a member, and later calls do not wait for it again.
+    /// If that member's metadata has no room for tags, and the member may be unable to answer, the call can return a map
+    /// that is incomplete.
     ///
     /// ```
     /// use rumormill_tokio::{Cluster, NodeOptions};

@@ -364,6 +364,11 @@ impl Membership {
         }
     }
 
+    /// Returns whether the members have had our name at another address, and none is known to have accepted the new one.
+    pub(crate) fn is_move_pending(&self) -> bool {
+        self.moves.announcement.is_some() && !self.name_claim.is_known()
+    }
+
     /// Schedules the announcement of a new address. Without a key, it waits for news that the previous owner has left.
     pub(super) fn announce_move(&mut self, cx: &Context) {
         let next_at = trusts_claims(cx).then_some(cx.now);

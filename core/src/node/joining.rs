@@ -72,6 +72,14 @@ impl Node {
         self.membership.seek_member(&mut self.cx, &mut self.streams, name, addr);
     }
 
+    /// Returns whether the members have had this node's name at another address, and none is known to have accepted the
+    /// new address. Members cannot send messages to this node until they accept it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_move_pending(&self) -> bool {
+        self.membership.is_move_pending()
+    }
+
     /// Answers [`EventKind::AskJoin`](crate::EventKind::AskJoin) or
     /// [`EventKind::AskMerge`](crate::EventKind::AskMerge). Returns `false` if the request was answered before or has
     /// expired.

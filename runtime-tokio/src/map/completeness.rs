@@ -85,6 +85,11 @@ impl Completeness {
         self.stage == Stage::Complete
     }
 
+    /// Returns whether members were asked, and none has answered.
+    pub(super) fn is_unanswered(&self) -> bool {
+        self.stage == Stage::Unanswered
+    }
+
     /// Makes the copy incomplete until it has the values of the members that are live now.
     pub(super) fn reload(&mut self) {
         if self.is_complete() {

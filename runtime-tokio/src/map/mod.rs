@@ -268,6 +268,8 @@ impl Map {
     ///   first of its cluster: see [`Cluster::awaits_seed`](crate::Cluster::awaits_seed).
     /// - A live member that has maps has not answered, for example because it has not accepted this member's new
     ///   address yet. If that member fails or leaves, the answers of the others suffice, but there must be at least one.
+    /// - A member whose metadata cannot show its maps may be unable to answer. Either it has not accepted this member's
+    ///   new address yet, or it is unreachable while no copy is known that is 30 s older than this one.
     /// - All members that had some of the values went away, or this copy is full.
     ///
     /// Check this after [`Cluster::map`](crate::Cluster::map) and [`Cluster::join`](crate::Cluster::join) have

@@ -105,7 +105,11 @@ impl MachineTask for Registry {
             service.watches.expire();
         }
         for (name, service) in services {
-            update_completeness(&mut service.lock(), name, discovery, *seeds, node, now);
+            let mut map = service.lock();
+            if !map.completeness.is_complete() {
+                discovery.check_silence(node, now, name, map.completeness.is_unanswered());
+            }
+            update_completeness(&mut map, name, discovery, *seeds, node, now);
         }
         self.progress.notify_waiters();
     }
@@ -212,7 +216,7 @@ impl Maps {
         };
         self.wait_until(is_loaded).await;
         let awaits_seed = self.awaits_seed();
-        let unanswered = lock(&self.registry.state).discovery.count_silent(name);
+        let unanswered = lock(&self.registry.state).discovery.count_awaited(name);
         let mut map = service.lock();
         map.was_loaded = true;
         if map.has_ended || map.completeness.is_complete() {
@@ -345,7 +349,7 @@ fn update_completeness(
     let silent_holders = replication.count_silent();
     completeness.advance(LoadProgress {
         has_answer: discovery.count_answers(name) > silent_holders,
-        has_silent_member: discovery.count_silent(name) + silent_holders > 0,
+        has_silent_member: discovery.count_awaited(name) + silent_holders > 0,
         has_values: discovery.is_complete(node, now, name)
             && replication.is_loaded()
             && !replication.is_incomplete(),

@@ -198,3 +198,21 @@ fn a_snapshot_of_format_1_is_restored_and_a_later_format_is_named() {
     let later = [b"RMSS\x03", &SNAPSHOT_1[5..]].concat();
     assert_eq!(restore(&later).unwrap_err(), kv_store::snapshot::SnapshotError::Version(3));
 }
+
+#[test]
+fn a_healthy_program_without_maps_or_tags_keeps_a_map_incomplete_for_less_than_a_second() {
+    let latency = Latency::Uniform(Duration::from_millis(5));
+    let mut world = World::new(0, Network { latency, ..Network::default() });
+    let silent = world.spawn(Spawn::numbered(0, Params::quick()), Member::default());
+    world.call(silent, |ctl, _| ctl.call(|node, now| node.set_meta(now, b"version=1"))).unwrap();
+    let asker = add_member(&mut world, Params::quick());
+    let counts = [(); 20].map(|()| {
+        world.run_for(Duration::from_millis(50));
+        world.call(asker, |ctl, member| {
+            let discovery = member.discovery.as_mut().unwrap();
+            ctl.call(|node, now| discovery.check_silence(node, now, MAP, true));
+            (discovery.count_awaited(MAP), discovery.count_answers(MAP))
+        })
+    });
+    assert_eq!([counts[5], counts[19]], [(1, 0), (0, 1)]);
+}

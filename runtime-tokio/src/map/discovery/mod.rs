@@ -14,17 +14,21 @@
 //!   that. A map that is still loading stays incomplete until the answer comes.
 //! - Any other member that understands Rumormill's messages is a *stranger*. It may have just opened its first map, or
 //!   it may never answer. We ask it for 10 s, but wait only during the first second after meeting it.
+//!   If the stranger's metadata cannot carry the tag, a map that knows no established holder stays incomplete until we have
+//!   [checked the silence](silence).
 //!
 //! We cannot answer a member that we do not list yet, for example because its name still belongs to its old address.
 //! But its questions show that a *successor* is on its way, for which the last holder of a map waits before it leaves.
 //! The name of a killed member may be reserved for longer than that wait, so the holder makes its node admit the successor.
 
 mod message;
+mod silence;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use rumormill::wire::META_LEN_MAX;
 use rumormill::{
     BootEpoch, Delivery, Event, EventKind, Incarnation, Instant, Member, Node, NodeName, SendError,
     Sender,
@@ -33,6 +37,7 @@ use rumormill::{
 use super::replication::{CHANNEL, Holders};
 use crate::shared::tags::MAPS_TAG;
 use message::{DiscoveryMessage, NAMES_LEN_MAX};
+use silence::SilenceCheck;
 
 /// Maximum time for which opening a map waits for a member that is known to answer questions.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -53,6 +58,11 @@ const ASKER_TIMEOUT: Duration = Duration::from_secs(14);
 const ASKERS_MAX: usize = 64;
 /// Interval at which a leaving holder fetches the claims of its successors.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Free bytes in a member's metadata from which that member would certainly have published the tag `in:m`.
+const TAG_ROOM: usize = 16;
+/// Milliseconds by which a copy must be older than ours to count as established. A younger one may be loading too.
+const ESTABLISHED_AFTER_MS: u64 = 30_000;
 
 /// The sender of a recent question.
 #[derive(Debug)]
@@ -92,6 +102,9 @@ struct MemberMaps {
     /// Time at which the member was met with this fingerprint.
     met_at: Instant,
     has_spoken: bool,
+    /// Whether the member's metadata has another format or is too long, so that a missing tag says nothing.
+    may_lack_tag: bool,
+    silence: SilenceCheck,
     /// Maps that both members have, each with the generation of the other member's copy.
     shared: BTreeMap<String, u64>,
     /// Maps about which the member has not answered yet, each with the deadline for the answer.
@@ -103,6 +116,19 @@ struct MemberMaps {
 impl MemberMaps {
     fn is_stranger(&self) -> bool {
         self.fingerprint.0 == Support::Unknown && !self.has_spoken
+    }
+
+    /// Returns whether the member is a stranger whose silence does not count as a "no" yet.
+    fn is_unchecked(&self) -> bool {
+        self.is_stranger() && !self.silence.is_over()
+    }
+
+    /// Returns whether a loading map must wait for the check of this member's silence.
+    ///
+    /// `has_source` says that an established holder has answered. A dead stranger then delays nothing. But after a move,
+    /// this member must not be ready while the others cannot reach it.
+    fn is_doubtful(&self, has_source: bool) -> bool {
+        self.may_lack_tag && self.is_unchecked() && (!has_source || self.silence.follows_move())
     }
 
     fn add_question(&mut self, now: Instant, map: &str) {
@@ -260,6 +286,36 @@ impl Discovery {
         self.wake_at = times.min().map(|at| at.max(now + Duration::from_millis(1)));
     }
 
+    /// Checks the silence of the strangers that may have a map without showing it. Call this after each
+    /// [`turn`](Self::turn) while the map is incomplete.
+    ///
+    /// `needs_witness` says that no member has answered. If all awaited members have died, we then check the remaining
+    /// strangers, because only their acknowledgements can show that we are not cut off.
+    pub(super) fn check_silence(
+        &mut self,
+        node: &mut Node,
+        now: Instant,
+        map: &str,
+        needs_witness: bool,
+    ) {
+        if node.is_leaving() {
+            return;
+        }
+        let has_source = self.has_established_holder(map);
+        let checks_all = needs_witness && self.count_awaited(map) == 0;
+        for (name, member) in &mut self.members {
+            if member.is_doubtful(has_source) || checks_all && member.is_unchecked() {
+                let next_at = member.silence.advance(node, now, name, |node| {
+                    let from = node.local().name.clone();
+                    let maps = vec![(map, self.own.get(map).copied())];
+                    let question = DiscoveryMessage { is_question: true, from, maps }.encode();
+                    node.send_reliable(now, name, CHANNEL, &question).ok()
+                });
+                self.wake_at = self.wake_at.into_iter().chain(next_at).min();
+            }
+        }
+    }
+
     /// Deadline for the next call of [`turn`](Self::turn).
     pub(super) const fn wake_at(&self) -> Option<Instant> {
         self.wake_at
@@ -274,10 +330,15 @@ impl Discovery {
         let others = node.members().live().filter(|member| member.name != own);
         for member in others.filter(Member::takes_envelopes) {
             let fingerprint = fingerprint(&member);
-            let known = match before.remove(member.name) {
+            let mut known = match before.remove(member.name) {
                 Some(known) if known.fingerprint == fingerprint => known,
                 earlier => self.meet_member(now, fingerprint, earlier),
             };
+            known.may_lack_tag =
+                member.advert.is_none() || member.meta.len() + TAG_ROOM > META_LEN_MAX;
+            if node.is_move_pending() {
+                known.silence.note_move();
+            }
             self.members.insert(member.name.clone(), known);
         }
         self.changed.extend(before.into_values().flat_map(|gone| gone.shared.into_keys()));
@@ -306,6 +367,8 @@ impl Discovery {
             fingerprint,
             met_at: now,
             has_spoken: false,
+            may_lack_tag: false,
+            silence: SilenceCheck::new(now),
             shared,
             unanswered: BTreeMap::new(),
             attempts: 0,
@@ -346,9 +409,26 @@ impl Discovery {
         silent.filter(|member| !member.is_stranger()).count()
     }
 
+    /// Number of members whose silence keeps a loading map incomplete.
+    pub(super) fn count_awaited(&self, map: &str) -> usize {
+        let has_source = self.has_established_holder(map);
+        self.count_silent(map)
+            + self.members.values().filter(|it| it.is_doubtful(has_source)).count()
+    }
+
+    fn has_established_holder(&self, map: &str) -> bool {
+        let oldest = self.members.values().filter_map(|member| member.shared.get(map)).min();
+        oldest
+            .zip(self.own.get(map))
+            .is_some_and(|(&oldest, own)| own.saturating_sub(oldest) >= ESTABLISHED_AFTER_MS)
+    }
+
     /// Number of members that are known to have this map, or known to lack it.
     pub(super) fn count_answers(&self, map: &str) -> usize {
-        self.members.values().filter(|member| !member.unanswered.contains_key(map)).count()
+        let is_known = |member: &&MemberMaps| {
+            !member.unanswered.contains_key(map) || member.is_stranger() && member.silence.is_over()
+        };
+        self.members.values().filter(is_known).count()
     }
 
     /// Returns whether a further holder of a map may be about to appear: a member has not answered yet, or we have

@@ -76,3 +76,62 @@ fn a_request_survives_a_new_incarnation_of_its_recipient_but_not_a_restart() {
         Ok(())
     });
 }
+
+#[test]
+fn a_map_is_incomplete_while_its_holder_cannot_answer() {
+    for obstacle in ["old address", "partition", "blocked UDP"] {
+        simulate(0..2, async |sim| {
+            let [ada, mut bob] = start_pair().await;
+            ada.map("flags").await?.set("key", "value")?;
+            match obstacle {
+                "partition" => sim.partition(&["ada"]),
+                "blocked UDP" => sim.block_udp("ada"),
+                _ => {
+                    sim.crash("bob").await;
+                    bob = start("bob", 3).await;
+                    bob.join_hosts(["ada:7946"]).await?;
+                }
+            }
+            let map = bob.map("flags").await?;
+            for _ in 0..40 {
+                assert!(map.is_incomplete() || map.get("key").is_some(), "{obstacle}");
+                sleep(SECOND).await;
+            }
+            sim.heal();
+            sim.wait_until(2 * MINUTE, || !map.is_incomplete()).await;
+            assert!(map.get("key").is_some(), "{obstacle}");
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn a_dead_member_does_not_delay_a_map_that_has_an_established_holder() {
+    simulate(0..2, async |sim| {
+        let [ada, _bob] = start_pair().await;
+        ada.map("flags").await?.set("key", "value")?;
+        sleep(MINUTE).await;
+        sim.crash("bob").await;
+        let eve = start("eve", 3).await;
+        let map = eve.map("flags").await?;
+        eve.join_hosts(["ada:7946"]).await?;
+        assert!(!map.is_incomplete() && map.get("key").is_some());
+        Ok(())
+    });
+}
+
+#[test]
+fn a_moved_member_does_not_rely_on_the_empty_copy_of_a_newcomer() {
+    simulate(0..8, async |sim| {
+        let [ada, bob] = start_pair().await;
+        ada.map("flags").await?.set("key", "value")?;
+        bob.leave().await;
+        let [bob, eve] = [start("bob", 3).await, start("eve", 4).await];
+        let map = bob.map("flags").await?;
+        eve.map("flags").await?;
+        tokio::try_join!(bob.join_hosts(["ada:7946"]), eve.join_hosts(["ada:7946"]))?;
+        sim.wait_until(5 * SECOND, || !map.is_incomplete()).await;
+        assert!(map.get("key").is_some() && ada.members().len() == 3);
+        Ok(())
+    });
+}
