@@ -108,6 +108,12 @@ impl Cluster {
             handle_event(push_event),
         )?;
         handle.drain_on_leave(name);
+        if self.shared().lock().node.local().advert.is_none() {
+            tracing::warn!(
+                group = name,
+                "this member's tags do not show its boot epoch, so the group can lose its messages after a restart under the same name: shorten the tags by 38 bytes"
+            );
+        }
         Ok(Group(handle))
     }
 }
