@@ -464,7 +464,12 @@ fn ask_member(
     let from = node.local().name.clone();
     let question = DiscoveryMessage { is_question: true, from, maps }.encode();
     let mut send = |delivery| node.send(now, name, CHANNEL, &question, delivery);
-    let needs_stream = member.attempts >= FIRST_STREAM_ATTEMPT && !member.is_stranger();
+    let needs_stream = if member.is_stranger() {
+        // No tag will ever reveal the maps of this member, so the last question must not be lost.
+        member.may_lack_tag && member.attempts + 1 == QUICK_ATTEMPTS
+    } else {
+        member.attempts >= FIRST_STREAM_ATTEMPT
+    };
     if needs_stream || send(Delivery::BestEffort).is_err() {
         // The question is repeated until it has an answer.
         let _ = send(Delivery::Reliable);

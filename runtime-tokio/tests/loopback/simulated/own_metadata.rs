@@ -135,3 +135,21 @@ fn a_moved_member_does_not_rely_on_the_empty_copy_of_a_newcomer() {
         Ok(())
     });
 }
+
+#[test]
+fn holders_that_meet_while_udp_is_blocked_find_each_other() {
+    simulate(0..2, async |sim| {
+        let [ada, bob] = start_pair().await;
+        ada.map("flags").await?;
+        bob.map("flags").await?.set_owned("bob", "here")?;
+        sleep(MINUTE).await;
+        sim.block_udp("bob");
+        let eve = start("eve", 3).await;
+        let map = eve.map("flags").await?;
+        eve.join_hosts(["ada:7946", "bob:7946"]).await?;
+        sleep(20 * SECOND).await;
+        sim.heal();
+        sim.wait_until(10 * SECOND, || map.get("bob").is_some()).await;
+        Ok(())
+    });
+}
