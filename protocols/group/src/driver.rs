@@ -4,14 +4,14 @@
 //! through the node.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::fmt;
 
 use bytes::Bytes;
 use rumormill::{
     BootEpoch, BroadcastError, Channel, Delivery, Event, EventKind, Instant, Member, MemberState,
-    Node, NodeName, SendError,
+    MessageId, Node, NodeName, RumorId, SendError, ShortId,
 };
 
 use crate::codec::{Malformed, Reader, Write as _};
@@ -38,6 +38,8 @@ pub struct MachineDriver<M> {
     belongs: Belongs,
     members: BTreeSet<Peer>,
     dead: BTreeSet<NodeName>,
+    /// For each member, the ids and hashes of the long frames that may still be in the node's queue, oldest first.
+    queued: BTreeMap<Peer, VecDeque<(MessageId, ShortId)>>,
     /// Whether the node's members have changed since the last update of the machine.
     is_stale: bool,
     wake_at: Option<Instant>,
@@ -88,6 +90,7 @@ impl<M: Machine> MachineDriver<M> {
             belongs,
             members: BTreeSet::new(),
             dead: BTreeSet::new(),
+            queued: BTreeMap::new(),
             is_stale: true,
             wake_at: None,
             malformed: 0,
@@ -206,6 +209,7 @@ impl<M: Machine> MachineDriver<M> {
             self.machine.handle_dead(now, &self.dead);
         }
         if live != self.members {
+            self.queued.retain(|peer, _| live.contains(peer));
             self.members = live;
             self.machine.handle_members(now, &self.members);
         }
@@ -216,17 +220,34 @@ impl<M: Machine> MachineDriver<M> {
     }
 
     /// Sends a frame to one member. Errors are ignored, because machines must tolerate lost messages anyway.
-    fn send(&self, node: &mut Node, now: Instant, to: &Peer, frame: &[u8]) {
+    fn send(&mut self, node: &mut Node, now: Instant, to: &Peer, frame: &[u8]) {
         let sent = node.send(now, &to.name, self.channel, frame, Delivery::BestEffort);
         if matches!(sent, Err(SendError::TooLarge { .. })) {
-            let _ = node.send(now, &to.name, self.channel, frame, Delivery::Reliable);
+            self.send_reliably(node, now, to, frame);
         }
     }
 
-    fn broadcast(&self, node: &mut Node, now: Instant, frame: &[u8]) {
+    fn send_reliably(&mut self, node: &mut Node, now: Instant, to: &Peer, frame: &[u8]) {
+        let queued = self.queued.entry(to.clone()).or_default();
+        while queued.front().is_some_and(|&(id, _)| !node.is_message_pending(&to.name, id)) {
+            queued.pop_front();
+        }
+        // A machine retransmits after a timeout. On a slow link, each copy would queue behind the last one, and would delay
+        // all other messages to the member.
+        let hash = RumorId::of_content(frame).short();
+        if queued.iter().all(|&(_, other)| other != hash)
+            && let Ok(id) = node.send_reliable(now, &to.name, self.channel, frame)
+        {
+            queued.push_back((id, hash));
+        }
+    }
+
+    fn broadcast(&mut self, node: &mut Node, now: Instant, frame: &[u8]) {
         if matches!(node.broadcast(now, self.channel, frame), Err(BroadcastError::TooLarge { .. }))
         {
-            for to in self.members.iter().filter(|&to| *to != self.own) {
+            let others: Vec<_> =
+                self.members.iter().filter(|&to| *to != self.own).cloned().collect();
+            for to in &others {
                 self.send(node, now, to, frame);
             }
         }

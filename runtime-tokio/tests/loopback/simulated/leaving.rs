@@ -1,8 +1,9 @@
 //! A leaving member drains within one limit, and reports what it gives up.
 
 use rumormill::{BroadcastError, Channel, Config, LEAVE_LIMIT, MemberState, Params};
+use rumormill_group::multicast::Order;
 use rumormill_tokio::simulation::simulate;
-use rumormill_tokio::{MapError, NodeOptions, Request, RequestError};
+use rumormill_tokio::{GroupEvent, MapError, NodeOptions, Request, RequestError};
 use tokio::time::{Instant, sleep};
 
 use super::map_entries::start_with_maps;
@@ -200,5 +201,29 @@ fn a_handler_can_write_during_a_leave_but_cannot_starve_the_handoff() {
         assert!(error.requests == 1 && error.maps.is_empty(), "{error}");
         assert!(maps[1].get("result").is_some());
         Ok(())
+    });
+}
+
+#[test]
+fn a_group_on_a_slow_link_queues_one_copy_of_a_message_and_still_delivers_equal_messages() {
+    simulate(0..1, async |sim| {
+        let [ada, bob] = start_joined(&sim, ["ada", "bob"]).await;
+        let groups = [&ada, &bob].map(|it| it.group("log", Order::Fifo, 2).unwrap());
+        sleep(2 * SECOND).await;
+        sim.set_bandwidth("ada", 200_000);
+        // The group's broadcasts wait behind this one, so the group retransmits its messages.
+        ada.broadcast(CHANNEL, &vec![1; 50_000]).await?;
+        for _ in 0..2 {
+            groups[0].send(vec![2; 30_000]).await?;
+        }
+        let to = bob.name();
+        for _ in 0..100 {
+            assert!(ada.call(|node, _| node.message_bytes_queued(&to)) < 70_000);
+            sleep(SECOND / 10).await;
+        }
+        for _ in 0..2 {
+            while !matches!(groups[1].next().await.unwrap(), GroupEvent::Message { .. }) {}
+        }
+        Ok(ada.leave_within(LEAVE_LIMIT).await?)
     });
 }
