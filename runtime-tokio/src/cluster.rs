@@ -257,6 +257,8 @@ impl Cluster {
     ///
     /// A member that has never opened a map may be another program that never answers. The call waits at most one
     /// second for such a member, and later calls do not wait for it again.
+    /// If that member's metadata has no room for tags, and the member may be unable to answer, the call can return a map
+    /// that is incomplete.
     ///
     /// ```
     /// use rumormill_tokio::{Cluster, NodeOptions};
@@ -423,8 +425,8 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// [`BroadcastError`]; the message was not sent. The error is [`Left`](BroadcastError::Left) if the member has
-    /// begun to leave or has stopped, also during the wait.
+    /// [`BroadcastError`]; the message was not sent. The error is [`Left`](BroadcastError::Left) if a
+    /// [leave](Self::leave_within) has closed the broadcasts or the member has stopped, also during the wait.
     pub async fn broadcast(
         &self,
         channel: Channel,

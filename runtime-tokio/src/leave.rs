@@ -3,7 +3,8 @@
 //! The order matters, because the other members stop listening to a member that has left. They no longer fetch its
 //! values, wait for its answers or ask it for lost broadcasts.
 //!
-//! All layers above the node drain at the same time and until the same deadline, so a layer that is stuck takes no time
+//! The handlers of accepted requests come first, because they may still write to maps, broadcast or send to groups.
+//! All layers above the node then drain at the same time and until the same deadline, so a layer that is stuck takes no time
 //! from the others. The node comes last, because it carries their messages.
 
 use std::fmt;
@@ -16,6 +17,9 @@ use crate::Cluster;
 
 /// Maximum limit of a leave: a year. A longer one could overflow the clocks.
 const LIMIT_MAX: Duration = Duration::from_secs(365 * 86_400);
+
+/// Maximum time for which a leader that refuses new requests keeps leading, so that its handlers can finish.
+const RESIGN_WITHIN: Duration = Duration::from_secs(3);
 
 /// Error of [`Cluster::leave_within`]: the member has left, but has given up some of the work that it had accepted.
 ///
@@ -30,7 +34,8 @@ pub struct LeaveError {
     pub groups: Vec<String>,
     /// Number of requests whose callers were still waiting, and whose answers had not been sent.
     pub requests: u64,
-    /// Number of this member's broadcasts that may not have reached every live member.
+    /// Number of the application's broadcasts that may not have reached every live member. The traffic of maps and groups
+    /// counts neither here nor among the messages.
     pub broadcasts: u64,
     /// Number of reliable messages that were still queued at the end. Answers to requests are such messages too. A message
     /// that fails earlier is reported only to its sender.
@@ -82,15 +87,20 @@ impl Cluster {
 
     /// Leaves the cluster gracefully within a time limit, stops the member, and reports what it has given up.
     ///
-    /// From this call on, the member rejects broadcasts and writes to maps. It refuses new and unread requests with
-    /// [`NotServed`](crate::RequestError::NotServed), so their callers can safely try another member. It then *drains*
-    /// the work that it has accepted:
+    /// From this call on, the member refuses new and unread requests with [`NotServed`](crate::RequestError::NotServed),
+    /// so their callers can safely try another member. While the application still works on requests that it has read,
+    /// maps, groups and broadcasts stay open, so that the handlers can store their results. They reject writes after the
+    /// last reply, or at once if there is no such request. They also do so after half of the [`drain_limit`], which is
+    /// 10 s of a limit of 25 s. The member then *drains* the work that it has accepted:
     ///
     /// - A member that stays receives all values of the [maps](Self::map). The last member with a map waits only if it
     ///   has heard from a successor. To wait for one that has yet to start, call [`hand_off`](Self::hand_off) first.
     /// - The [groups](Self::group) deliver this member's messages, and the member gives up its vote in a total order.
     /// - The application replies to the [requests](Self::serve) that it has read, and the answers arrive.
     /// - Queued [broadcasts](Self::broadcast) and [messages](Self::send) are delivered.
+    ///
+    /// A [leader](Self::elect) resigns after its last reply, or after 3 s, unless it is the only participant. A handler that
+    /// runs for longer must therefore check [`leads`](crate::Election::leads) again before it acts as the leader.
     ///
     /// The leave message is sent last, and [a part of the limit](drain_limit) is reserved for it. A member with nothing
     /// to drain sends it at once. Nobody acknowledges it, so members behind a partition see a failure instead.
@@ -106,7 +116,7 @@ impl Cluster {
     ///
     /// Any task can call this on any clone, for example a task that waits for Ctrl-C. When the call returns, the port
     /// is free, and all subscriptions and watches have ended. If you cancel the call, the member may keep running and
-    /// reject new work. Repeat the call in that case.
+    /// reject new work. Repeat the call in that case. Each call keeps its own limit, so a second call can shorten a leave.
     ///
     /// # Errors
     ///
@@ -117,9 +127,17 @@ impl Cluster {
         let deadline = start + drain_limit(limit);
         let shared = self.shared();
         shared.call(|state, now| {
+            state.requests.start_draining(&mut state.node, now);
+        });
+        // A handler that hangs must leave time for the handoff, which can begin only after the last write.
+        let writes_end_by = start + drain_limit(limit) / 2;
+        // Resigning after the handlers keeps most of them from writing beside the next leader.
+        shared.wait_for_handlers(writes_end_by.min(start + RESIGN_WITHIN)).await;
+        shared.call(|state, now| state.machines.retire_from_elections(now));
+        shared.wait_for_handlers(writes_end_by).await;
+        shared.call(|state, _| {
             state.is_leaving = true;
             state.broadcasters.wake_all();
-            state.requests.start_draining(&mut state.node, now);
         });
         if shared.lock().node.live_members() == 1 {
             // The groups of a lone member would end at once. But its maps may have heard from a successor that is not
@@ -131,7 +149,12 @@ impl Cluster {
             shared.drain_groups(deadline),
             shared.drain_requests(deadline)
         );
-        self.call(|node, now| node.leave_within(now, limit.saturating_sub(start.elapsed())));
+        self.call(|node, now| {
+            let rest = limit.saturating_sub(start.elapsed());
+            node.leave_within(now, rest);
+            // An earlier call may have begun the node's leave with a later deadline.
+            node.shorten_leave(now, rest);
+        });
         self.ended().await;
         let abandoned = shared.lock().node.abandoned();
         let error = LeaveError {

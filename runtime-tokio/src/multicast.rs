@@ -108,6 +108,12 @@ impl Cluster {
             handle_event(push_event),
         )?;
         handle.drain_on_leave(name);
+        if self.shared().lock().node.local().advert.is_none() {
+            tracing::warn!(
+                group = name,
+                "this member's tags do not show its boot epoch, so the group can lose its messages after a restart under the same name: shorten the tags by 38 bytes"
+            );
+        }
         Ok(Group(handle))
     }
 }
@@ -143,7 +149,8 @@ impl Group {
     ///
     /// # Errors
     ///
-    /// If the message is longer than 1 MiB, or the member has begun to leave or has stopped.
+    /// If the message is longer than 1 MiB, if a [leave](Cluster::leave_within) has closed the group, or if the member
+    /// has stopped.
     pub async fn send(&self, message: impl Into<Bytes>) -> io::Result<()> {
         let message = message.into();
         let sent = self.0.retry_with_node(|multicast, node, now| {

@@ -2,6 +2,7 @@
 //! their callers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use bytes::Bytes;
 use rumormill::{Channel, Event, EventKind, Instant, MessageFailure, Node, NodeName, Sender};
@@ -11,6 +12,9 @@ use super::inbox::{Inbox, ReturnAddress};
 use super::message::{CHANNEL, Message, Refusal};
 use super::outbox::Outbox;
 use super::pending::PendingRequests;
+
+/// Maximum time for which the reply to an inquiry waits until this member lists the caller.
+const INQUIRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Requests and answers of one member.
 #[derive(Debug)]
@@ -104,6 +108,19 @@ impl Exchange {
             Some(Message::Refusal { id, reason }) => {
                 self.pending.finish(id, from, Err(reason.into()));
             }
+            Some(Message::Inquiry { id }) => {
+                let unread = self.inboxes.values().flat_map(Inbox::list_unread);
+                if !self
+                    .in_progress
+                    .iter()
+                    .chain(unread)
+                    .any(|to| to.id == id && to.member == *from)
+                {
+                    let to =
+                        ReturnAddress { member: from.clone(), id, deadline: now + INQUIRY_TIMEOUT };
+                    self.refuse(node, now, to, Refusal::Unknown);
+                }
+            }
             None => return false,
         }
         true
@@ -126,6 +143,8 @@ impl Exchange {
                 (true, _) => RequestError::MemberLost,
             };
             self.pending.finish(id, to, Err(error));
+        } else if let Some(Message::Inquiry { id }) = message {
+            self.pending.on_inquiry_failed(id);
         } else if let Some(Message::Answer { id, .. } | Message::Refusal { id, .. }) = message
             && matches!(
                 reason,
@@ -165,9 +184,9 @@ impl Exchange {
         }
     }
 
-    /// Offers the waiting answers to the node again. Returns whether the node may have new output.
-    pub(crate) fn retry_answers(&mut self, node: &mut Node, now: Instant) -> bool {
-        self.outbox.retry(node, now)
+    /// Offers the waiting answers to the node again, and sends due inquiries. Returns whether the node may have new output.
+    pub(crate) fn send_waiting(&mut self, node: &mut Node, now: Instant) -> bool {
+        self.outbox.retry(node, now) || self.pending.send_inquiries(node, now)
     }
 
     /// Refuses the unread requests and all later ones. An application that shuts down may never read them.
@@ -180,11 +199,13 @@ impl Exchange {
 
     /// Number of answers that have not reached the node yet. Callers that are dead or have given up do not count.
     pub(super) fn count_unsent(&self, node: &Node, now: Instant) -> usize {
-        let may_wait = |to: &&ReturnAddress| {
-            to.deadline >= now
-                && node.member(to.member.as_bytes()).is_none_or(|caller| caller.state.is_live())
-        };
-        self.in_progress.iter().chain(self.outbox.list_waiting()).filter(may_wait).count()
+        let unsent = self.in_progress.iter().chain(self.outbox.list_waiting());
+        unsent.filter(|to| may_wait(node, now, to)).count()
+    }
+
+    /// Returns whether the application works on a request whose caller may still wait.
+    pub(super) fn has_busy_handler(&self, node: &Node, now: Instant) -> bool {
+        self.in_progress.iter().any(|to| may_wait(node, now, to))
     }
 
     /// Wakes all tasks that wait for an answer or a request, because the member has ended.
@@ -192,4 +213,10 @@ impl Exchange {
         self.pending.end();
         self.inboxes.values_mut().for_each(Inbox::wake);
     }
+}
+
+/// Returns whether the caller of a request has neither given up nor gone away.
+fn may_wait(node: &Node, now: Instant, to: &ReturnAddress) -> bool {
+    to.deadline >= now
+        && node.member(to.member.as_bytes()).is_none_or(|caller| caller.state.is_live())
 }

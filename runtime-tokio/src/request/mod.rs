@@ -97,6 +97,22 @@ impl Cluster {
 }
 
 impl Shared {
+    /// Waits until the application has replied to the requests that it has read, but not beyond `deadline`.
+    pub(crate) async fn wait_for_handlers(&self, deadline: Clock) {
+        while Clock::now() < deadline {
+            let polled = self.polled.notified();
+            {
+                let state = self.lock();
+                if state.listeners.has_ended()
+                    || !state.requests.has_busy_handler(&state.node, self.now())
+                {
+                    return;
+                }
+            }
+            let _ = timeout_at(deadline, polled).await;
+        }
+    }
+
     /// Waits until the application has replied to the requests that it has read, and the callers have acknowledged the
     /// answers. Returns the number of answers that are still unsent at the deadline.
     ///
@@ -139,7 +155,9 @@ impl Shared {
             let state = &mut *self.lock();
             state.requests.on_message(&mut state.node, self.now(), to, &message.into());
         } else {
-            let queued = self.send_when_room(to, CHANNEL, &message, |_, _| ());
+            let queued = self.send_when_room(to, CHANNEL, &message, |state, _| {
+                state.requests.pending.on_queued(&state.node, to, id);
+            });
             tokio::select! {
                 biased;
                 // The recipient may fail, or this member may stop, while the request waits for room in the queue.

@@ -1,8 +1,9 @@
 //! A leaving member drains within one limit, and reports what it gives up.
 
 use rumormill::{BroadcastError, Channel, Config, LEAVE_LIMIT, MemberState, Params};
+use rumormill_group::multicast::Order;
 use rumormill_tokio::simulation::simulate;
-use rumormill_tokio::{NodeOptions, RequestError};
+use rumormill_tokio::{GroupEvent, MapError, NodeOptions, Request, RequestError};
 use tokio::time::{Instant, sleep};
 
 use super::map_entries::start_with_maps;
@@ -63,10 +64,11 @@ fn a_leaving_member_finishes_a_slow_request_and_refuses_new_work() {
         let left = tokio::spawn(async move { leaver.leave_within(MINUTE).await });
         assert_eq!(unread.await?, Err(RequestError::NotServed));
         assert_eq!(ask().await?, Err(RequestError::NotServed));
-        assert_eq!(ada.broadcast(CHANNEL, b"late").await, Err(BroadcastError::Left));
         sleep(8 * SECOND).await;
+        ada.broadcast(CHANNEL, b"result").await?;
         request.reply("done");
         assert_eq!(slow.await??, "done");
+        assert_eq!(ada.broadcast(CHANNEL, b"late").await, Err(BroadcastError::Left));
         Ok(left.await??)
     });
 }
@@ -125,4 +127,103 @@ fn the_last_holder_hands_over_to_a_successor_with_the_name_of_a_killed_member() 
             Ok(())
         });
     }
+}
+
+#[test]
+fn a_leave_that_is_shorter_than_a_gossip_interval_is_announced() {
+    simulate(0..8, async |sim| {
+        let [ada, bob] = start_joined(&sim, ["ada", "bob"]).await;
+        sleep(2 * SECOND).await;
+        ada.leave_within(SECOND / 50).await?;
+        assert_eq!(bob.call(|node, _| node.member(b"ada").unwrap().state), MemberState::Left);
+        Ok(())
+    });
+}
+
+#[test]
+fn of_two_leaves_the_earlier_deadline_holds() {
+    for limits in [[MINUTE, SECOND], [2 * SECOND, MINUTE]] {
+        simulate(0..1, async |sim| {
+            let [ada, _bob] = start_joined(&sim, ["ada", "bob"]).await;
+            sim.partition(&["ada"]);
+            ada.broadcast(CHANNEL, b"news").await?;
+            let start = Instant::now();
+            let (first, second) = tokio::join!(ada.leave_within(limits[0]), async {
+                sleep(SECOND / 2).await;
+                ada.leave_within(limits[1]).await
+            });
+            assert!(start.elapsed() <= 2 * SECOND, "{:?}", start.elapsed());
+            assert_eq!([first.unwrap_err().broadcasts, second.unwrap_err().broadcasts], [1, 1]);
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn a_silent_member_fails_a_leave_only_if_it_lacks_a_broadcast_of_the_application() {
+    for broadcasts in [0, 1] {
+        simulate(0..2, async |sim| {
+            let ([ada, _bob, _eve], maps) = start_with_maps(&sim, HOSTS).await;
+            sleep(2 * SECOND).await;
+            sim.block_udp("eve");
+            maps[0].set("key", "value")?;
+            for _ in 0..broadcasts {
+                ada.broadcast(CHANNEL, b"news").await?;
+            }
+            sleep(SECOND / 10).await;
+            let report = ada.leave_within(LEAVE_LIMIT).await.err();
+            assert_eq!(report.map(|it| it.broadcasts), (broadcasts > 0).then_some(broadcasts));
+            assert!(maps[1].get("key").is_some());
+            Ok(())
+        });
+    }
+}
+
+/// Makes a member read a request, so that its leave lasts until the test drops the result.
+pub(super) async fn occupy(member: &Cluster) -> Request {
+    let mut requests = member.serve(CHANNEL).unwrap();
+    let caller = member.clone();
+    tokio::spawn(async move { caller.request(&caller.name(), CHANNEL, b"", MINUTE).await });
+    requests.next().await.unwrap()
+}
+
+#[test]
+fn a_handler_can_write_during_a_leave_but_cannot_starve_the_handoff() {
+    simulate(0..2, async |sim| {
+        let ([ada, _bob], maps) = start_with_maps(&sim, ["ada", "bob"]).await;
+        let _hanging = occupy(&ada).await;
+        let left = tokio::spawn(async move { ada.leave_within(LEAVE_LIMIT).await });
+        sleep(9 * SECOND).await;
+        maps[0].set("result", vec![1; 100_000])?;
+        sleep(2 * SECOND).await;
+        assert!(matches!(maps[0].set("late", ""), Err(MapError::Left)));
+        let error = left.await?.unwrap_err();
+        assert!(error.requests == 1 && error.maps.is_empty(), "{error}");
+        assert!(maps[1].get("result").is_some());
+        Ok(())
+    });
+}
+
+#[test]
+fn a_group_on_a_slow_link_queues_one_copy_of_a_message_and_still_delivers_equal_messages() {
+    simulate(0..1, async |sim| {
+        let [ada, bob] = start_joined(&sim, ["ada", "bob"]).await;
+        let groups = [&ada, &bob].map(|it| it.group("log", Order::Fifo, 2).unwrap());
+        sleep(2 * SECOND).await;
+        sim.set_bandwidth("ada", 200_000);
+        // The group's broadcasts wait behind this one, so the group retransmits its messages.
+        ada.broadcast(CHANNEL, &vec![1; 50_000]).await?;
+        for _ in 0..2 {
+            groups[0].send(vec![2; 30_000]).await?;
+        }
+        let to = bob.name();
+        for _ in 0..100 {
+            assert!(ada.call(|node, _| node.message_bytes_queued(&to)) < 70_000);
+            sleep(SECOND / 10).await;
+        }
+        for _ in 0..2 {
+            while !matches!(groups[1].next().await.unwrap(), GroupEvent::Message { .. }) {}
+        }
+        Ok(ada.leave_within(LEAVE_LIMIT).await?)
+    });
 }
