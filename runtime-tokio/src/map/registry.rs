@@ -84,8 +84,13 @@ impl MachineTask for Registry {
                 );
             }
         }
-        if *is_leaving && services.values().any(|it| !it.lock().replication.is_handed_off()) {
-            discovery.admit_successors(node, now);
+        // A successor that the node has accepted can inherit all maps, so one map searches for all of them.
+        if *is_leaving
+            && let Some(service) =
+                services.values().find(|it| !it.lock().replication.is_handed_off())
+        {
+            let claimants = discovery.claimants(node, now);
+            service.lock().replication.seek_heir(node, now, claimants);
         }
         discovery.turn(node, now);
         let (changed, time) = (discovery.take_changed(), time(now));
@@ -321,10 +326,9 @@ impl Maps {
         // A handoff gives the maps ten turns a second, so we also notice when a successor has stopped asking.
         let drained = self.wait_until(|state, node| {
             state.services.iter().all(|(name, service)| {
-                let map = &service.lock().replication;
-                let has_successor =
-                    state.discovery.expects_successor(node, self.shared.now(), name);
-                map.is_handed_off() || map.is_last_holder() && !has_successor
+                let now = self.shared.now();
+                let expects_successor = state.discovery.expects_successor(node, now, name);
+                service.lock().replication.is_handoff_over(now, expects_successor)
             })
         });
         let _ = timeout_at(deadline, drained).await;

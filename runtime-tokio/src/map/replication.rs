@@ -6,10 +6,11 @@
 //! Each message is `version u8 | length u8 | "in:m/" and the name of the map | message of the store`.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_store::driver::ReplicaDriver;
+use kv_store::driver::{self, Handoff, HandoffFacts, ReplicaDriver};
 use kv_store::snapshot::{self, SnapshotError};
 use kv_store::{
     FullPolicy, KeyEvent, Limits, Now, Origin, Replica, SetOptions, Store, TOMBSTONE_TIME_MS,
@@ -98,6 +99,7 @@ pub(super) struct Replication {
     name: String,
     replica: Replica,
     driver: ReplicaDriver,
+    handoff: Handoff,
     holders: Holders,
     owned: OwnedEntries,
     /// Time of the last call.
@@ -140,6 +142,7 @@ impl Replication {
         Ok(Self {
             name: name.to_owned(),
             driver: ReplicaDriver::new(&replica, CHANNEL, header.into()),
+            handoff: Handoff::new(driver::Holders::OnDemand),
             replica,
             holders: Holders::new(),
             owned: OwnedEntries::default(),
@@ -351,6 +354,7 @@ impl Replication {
     /// Starts asking the other holders whether they have all of our values, in preparation for leaving.
     pub(super) fn start_handoff(&mut self, now: Instant) {
         self.driver.start_handoff(&mut self.replica, now);
+        self.handoff.start(now);
     }
 
     /// Returns whether a member that stays has all values.
@@ -358,9 +362,23 @@ impl Replication {
         !self.replica.lacks_heir()
     }
 
-    /// Returns whether there is no other holder, or all of them are leaving too.
-    pub(super) fn is_last_holder(&self) -> bool {
-        self.holders.is_empty() || self.replica.is_cluster_leaving()
+    /// Makes the node accept the `claimants` of members' names, so that one of them can inherit the map.
+    pub(super) fn seek_heir(
+        &mut self,
+        node: &mut Node,
+        now: Instant,
+        claimants: Vec<(NodeName, Option<SocketAddr>)>,
+    ) {
+        let mut facts = HandoffFacts::default();
+        facts.expects_successor = !claimants.is_empty();
+        self.handoff.seek_heir(node, now, &self.replica, facts, claimants);
+    }
+
+    /// Returns whether the map has an heir, or none is in sight.
+    pub(super) fn is_handoff_over(&self, now: Instant, expects_successor: bool) -> bool {
+        let mut facts = HandoffFacts::default();
+        facts.expects_successor = expects_successor;
+        self.handoff.is_over(now, &self.replica, facts)
     }
 
     pub(super) fn add_figures(&self, figures: &mut Figures) {

@@ -56,8 +56,6 @@ const QUESTIONS_PER_MS: usize = 32;
 const ASKER_TIMEOUT: Duration = Duration::from_secs(14);
 /// Maximum number of recent askers that are remembered.
 const ASKERS_MAX: usize = 64;
-/// Interval at which a leaving holder fetches the claims of its successors.
-const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Free bytes in a member's metadata from which that member would certainly have published the tag `in:m`.
 const TAG_ROOM: usize = 16;
@@ -159,8 +157,6 @@ pub(super) struct Discovery {
     members: BTreeMap<NodeName, MemberMaps>,
     /// The latest senders of questions, oldest first.
     askers: VecDeque<Asker>,
-    /// Earliest time of the next search for successors.
-    search_at: Instant,
     /// Version of the node's member list that `members` reflects.
     members_version: Option<u64>,
     /// Maps whose holders have changed since the last call of [`take_changed`](Self::take_changed).
@@ -226,27 +222,20 @@ impl Discovery {
         self.askers.push_back(asker);
     }
 
-    /// Makes the node accept the askers that have the name of a member at another address. Call this repeatedly while a
-    /// map lacks an heir.
-    pub(super) fn admit_successors(&mut self, node: &mut Node, now: Instant) {
-        if now < self.search_at {
-            return;
-        }
-        for asker in self.askers.iter().filter(|asker| asker.is_waiting(now)) {
+    /// Returns the waiting askers that have the name of a member which is gone or at another address. Each comes with its
+    /// address, if that address is new.
+    pub(super) fn claimants(
+        &self,
+        node: &Node,
+        now: Instant,
+    ) -> Vec<(NodeName, Option<SocketAddr>)> {
+        let claim = |asker: &Asker| {
             // An asker with an unknown name may belong to another cluster, in which a former member had our address.
-            let Some(known) = node.member(asker.name.as_bytes()) else { continue };
+            let known = node.member(asker.name.as_bytes())?;
             let new_addr = asker.unlisted_addr.filter(|&addr| addr != known.addr);
-            if known.state.is_live() && new_addr.is_none() {
-                continue;
-            }
-            self.search_at = now + SEARCH_INTERVAL;
-            node.admit_successors(now);
-            // The successor's claim counts only after it has learnt of our suspicion of its predecessor, and has refuted
-            // that. We send no gossip to its address, so it learns that from an exchange of member lists.
-            if let Some(addr) = new_addr {
-                node.seek_member(now, &asker.name, addr);
-            }
-        }
+            (!known.state.is_live() || new_addr.is_some()).then(|| (asker.name.clone(), new_addr))
+        };
+        self.askers.iter().filter(|asker| asker.is_waiting(now)).filter_map(claim).collect()
     }
 
     fn on_message(&mut self, now: Instant, message: &DiscoveryMessage<'_>) {
