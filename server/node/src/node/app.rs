@@ -402,7 +402,7 @@ impl KvApp {
         found.is_some_and(|name| node.forget(time.now, &name)) || was_saved || was_awaited
     }
 
-    fn leave(&mut self, time: Time) {
+    fn leave(&mut self, node: &mut Node, time: Time) {
         if self.leave.has_begun() {
             return;
         }
@@ -410,10 +410,13 @@ impl KvApp {
         tracing::info!("leaving the cluster; a second signal ends the node at once");
         self.store_service.start_handoff(time.now);
         self.directory.leave();
+        if let Some(elector) = &mut self.elector {
+            elector.retire(node, time.now);
+        }
     }
 
     fn abort_leave(&mut self, node: &mut Node, time: Time) {
-        self.leave(time);
+        self.leave(node, time);
         tracing::warn!("a second signal has aborted the leave");
         self.leave.abort(node, time.now);
     }
@@ -548,14 +551,14 @@ impl KvApp {
             Command::Forget { name, reply } => {
                 let _ = reply.send(self.forget(node, time, &name));
             }
-            Command::Leave => self.leave(time),
+            Command::Leave => self.leave(node, time),
             Command::AbortLeave => self.abort_leave(node, time),
             Command::LeaveAndReply { decommissions, reply } => {
                 if decommissions {
                     self.leave.decommission(&mut self.store_service);
                 }
                 self.leave.add_reply(reply);
-                self.leave(time);
+                self.leave(node, time);
             }
             Command::SetKeys { ring, reply } => {
                 *node.keyring_mut() = ring;

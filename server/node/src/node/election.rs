@@ -58,7 +58,7 @@ impl Elector {
         let takes_part = move |member: &Member<'_>| member.tag(TAG) == Some(name);
         let is_recovering = copy_id.is_some() && algorithm.is_agreed();
         if is_recovering {
-            announce_recovery(node, now, true);
+            set_tag(node, now, RECOVERING, Some("1"));
             tracing::warn!(
                 "the store is a copy or has lost data, so its vote may be outdated: the node takes no part in \
                  elections until all other voters of --expect {expected} have answered, so start any that are down"
@@ -92,7 +92,7 @@ impl Elector {
             match self.seat.poll(node, now) {
                 Some(Event::Save(ballot)) => {
                     if self.copy_id.take().is_some() {
-                        announce_recovery(node, now, false);
+                        set_tag(node, now, RECOVERING, None);
                         tracing::info!("all other voters have answered: the node votes again");
                     }
                     self.awaited_change = store_service.save_ballot(ballot);
@@ -113,6 +113,13 @@ impl Elector {
     /// Resumes the election if its vote is among the changes up to `number`, which are now durable.
     pub(super) fn on_saved(&mut self, number: u64) {
         self.awaited_change = self.awaited_change.filter(|&awaited_change| awaited_change > number);
+    }
+
+    /// Makes way for another leader, because a node that drains refuses all writes.
+    pub(super) fn retire(&mut self, node: &mut Node, now: Instant) {
+        if self.seat.machine.retire(now) {
+            set_tag(node, now, TAG, None);
+        }
     }
 
     /// Returns the other participants that the node knows, in any state.
@@ -152,12 +159,12 @@ impl Elector {
     }
 }
 
-/// Adds or removes the tag by which the other voters know that this node distrusts its vote.
-fn announce_recovery(node: &mut Node, now: Instant, is_recovering: bool) {
-    let kept = node.local().tags().iter().filter(|&(key, _)| key != RECOVERING);
-    let tags = kept.chain(is_recovering.then_some((RECOVERING, "1")));
+/// Sets one of the node's tags, or removes the tag if `value` is `None`.
+fn set_tag(node: &mut Node, now: Instant, tag: &str, value: Option<&str>) {
+    let kept = node.local().tags().iter().filter(|&(key, _)| key != tag);
+    let tags = kept.chain(value.map(|value| (tag, value)));
     let tags: Vec<_> = tags.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
     if let Err(error) = node.set_tags(now, tags) {
-        tracing::debug!(%error, "the other voters are not told whether this node trusts its vote");
+        tracing::debug!(%error, tag, "the other voters are not told of this change");
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rumormill::{LEAVE_LIMIT, NodeName};
+use rumormill_group::election::Algorithm;
 
 use super::fleet::{Fault, Fleet, SECOND, Seeds};
 use crate::node::unready::Unready;
@@ -135,6 +136,13 @@ impl Fleet {
         };
         let took = self.world.now().saturating_since(leave.at);
         let Ok(report) = leave.report.try_recv() else {
+            // Known limits, "Elections": only some algorithms let a leader resign.
+            let can_resign = self.plan.election == Some(Algorithm::Votes)
+                && self.steady().len() > self.plan.size / 2;
+            require!(
+                !(can_resign && self.is_spared(index) && self.leads(index)),
+                "machine {index} leads while it drains"
+            );
             let was_paused = self.recent_faults.contains(&Fault::Paused(index));
             require!(
                 took < LEAVE_LIMIT + SECOND || was_paused,
