@@ -467,7 +467,9 @@ class System:
         deadline = time.monotonic() + 20
         while held and time.monotonic() < deadline:
             time.sleep(1)
-            held = [key for key in held if self.servers.pods[0].request("GET", f"/v1/kv/{key}").json()[0].get("Session")]
+            held = [
+                key for key in held if self.servers.pods[0].request("GET", f"/v1/kv/{key}").json()[0].get("Session")
+            ]
         for key in held:
             self.ledger.report("a dead program keeps its lock", key)
 

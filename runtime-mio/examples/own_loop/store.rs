@@ -86,7 +86,7 @@ impl StoreApp {
         });
         let facts = HandoffFacts::default();
         ctl.call(self.me, |node, now| {
-            self.handoff.seek_heir(node, now, &self.replica, facts, Vec::new())
+            self.handoff.seek_heir(node, now, &self.replica, facts, Vec::new());
         });
         if ctl.now() < deadline && !self.handoff.is_over(ctl.now(), &self.replica, facts) {
             return;

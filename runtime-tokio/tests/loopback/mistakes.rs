@@ -137,5 +137,5 @@ fn a_member_whose_runtime_ends_before_its_first_turn_has_stopped() {
     let build = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let options = NodeOptions::quick("ada", "127.0.0.1:0").unwrap();
     let ada = build().block_on(Cluster::start(options)).unwrap();
-    assert_eq!(build().block_on(ada.join(&[])), Err(rumormill_tokio::JoinError::Left));
+    assert_eq!(build().block_on(ada.join(&[])), Err(JoinError::Left));
 }

@@ -158,7 +158,8 @@ impl Drop for TemporaryFile {
     }
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use std::io::Write as _;
     use std::time::SystemTime;

@@ -21,7 +21,6 @@ pub(crate) mod table;
 mod world;
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
@@ -293,6 +292,8 @@ fn json_lines(values: &[impl Serialize]) -> String {
 
 #[cfg(test)]
 pub(crate) mod tests {
+    use std::fs;
+
     use super::*;
     use crate::metrics::{Delivery, Overlay, Runtime, rounded};
     use kv_config::Mode;
