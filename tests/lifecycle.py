@@ -73,6 +73,22 @@ def stranger_at_old_address(context: Context) -> None:
     expect(stranger.get("/kv/colour").status == 404, "the clusters have merged")
 
 
+def stranger_with_saved_name(context: Context) -> None:
+    """A restarted node does not merge with a stranger that has the name and the address of a saved member."""
+    a = context.node("a", data_dir=context.folder / "a")
+    b = context.node("b", join=[a])
+    b.wait_ready()
+    a.stop()
+    b.stop()
+    a.start()
+    a.wait_ready()
+    b.join = []
+    b.start()
+    # A node without seeds waits ten seconds for others, in which the restarted node invites it three times.
+    b.wait_ready()
+    expect(b.get("/members").json()["live"] == 1, "the clusters have merged")
+
+
 def time_limit(context: Context) -> None:
     """A leave ends at its limit although keys and messages still wait, and reports what it gave up."""
     a, b = start_pair(context, "--leave-timeout", "1s", *NO_DEATHS)
@@ -173,6 +189,7 @@ if __name__ == "__main__":
         silent_heir,
         late_successor,
         stranger_at_old_address,
+        stranger_with_saved_name,
         time_limit,
         former_seed,
         named_server_fails_early,

@@ -75,6 +75,8 @@ pub(crate) enum Intent {
     Nearby { to: MemberId, message: Bytes },
     /// Send a direct message to one member.
     Direct { to: MemberId, message: Bytes },
+    /// Send a direct message to an address at which no member is known.
+    DirectToAddr { to: SocketAddr, message: Bytes },
     /// Open a stream.
     Connect { stream: StreamId, to: SocketAddr },
     /// Write the next chunk of a stream.

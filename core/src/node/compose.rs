@@ -97,6 +97,10 @@ impl Node {
             Intent::Direct { to, message } => {
                 self.compose_message(Cause::Direct, to, &message, buf)
             }
+            Intent::DirectToAddr { to, message } => {
+                self.cx.datagram.begin(Cause::Direct);
+                self.write_user_message(to, Checksum::Present, &message, buf)
+            }
             Intent::Connect { .. } | Intent::Write { .. } | Intent::Close { .. } => None,
         }
     }
@@ -111,8 +115,17 @@ impl Node {
     ) -> Option<Output> {
         self.cx.datagram.begin(cause);
         let record = self.membership.table().get(to)?;
-        let addr = record.addr.socket_addr();
-        let mut writer = self.cx.writer(buf, record.checksum());
+        self.write_user_message(record.addr.socket_addr(), record.checksum(), message, buf)
+    }
+
+    fn write_user_message(
+        &mut self,
+        addr: SocketAddr,
+        checksum: Checksum,
+        message: &[u8],
+        buf: &mut [u8],
+    ) -> Option<Output> {
+        let mut writer = self.cx.writer(buf, checksum);
         let written = writer.part(|out| {
             out.put(&[MessageType::USER.0])?;
             out.put(message)

@@ -36,7 +36,7 @@ use super::unready::ReadinessLog;
 use super::uptime::UptimeReporter;
 use super::watchers::{Watchers, version_text};
 use super::write::{PendingWrites, ThrottledWrites, WriteRejection, WriteRequest};
-use crate::channels::NAMES;
+use crate::channels::{INVITATIONS, NAMES};
 use crate::resp::{Clients, StoreAccess};
 
 /// Bytes of throttled HTTP writes after which no further one is applied in the same turn.
@@ -85,8 +85,7 @@ pub(crate) struct KvApp {
     /// Seeds that were given as addresses; they are retried indefinitely.
     seeds: Vec<SocketAddr>,
     silent_seeds: SilentSeeds,
-    /// `None` if the node has no disk.
-    roster: Option<Roster>,
+    roster: Roster,
     /// `None` after a quick restart.
     uptime: Option<UptimeReporter>,
     joins: Joins,
@@ -317,14 +316,13 @@ impl KvApp {
 
     fn poll_roster(&mut self, node: &mut Node, now: Instant) {
         // If a whole cluster is shut down, all nodes see each other leave. They must still find each other afterwards.
-        if let Some(roster) = &mut self.roster
-            && !self.leave.has_begun()
-        {
-            if let Some(encoded) = roster.update(node, now) {
-                self.store_service.save_roster(encoded);
-            }
-            roster.search(node, now);
+        if self.leave.has_begun() || !self.store_service.has_disk() {
+            return;
         }
+        if let Some(encoded) = self.roster.update(node, now) {
+            self.store_service.save_roster(encoded);
+        }
+        self.roster.search(node, now);
     }
 
     fn join_once(
@@ -397,7 +395,7 @@ impl KvApp {
     fn forget(&mut self, node: &mut Node, time: Time, name: &str) -> bool {
         let named = |member: &Member<'_>| names::is_called(member.name, name);
         let found = node.members().find(named).map(|member| member.name.clone());
-        let was_saved = self.roster.as_mut().is_some_and(|roster| roster.forget(name));
+        let was_saved = self.roster.forget(name);
         let was_awaited = self.startup.on_forgotten(name);
         found.is_some_and(|name| node.forget(time.now, &name)) || was_saved || was_awaited
     }
@@ -485,6 +483,9 @@ impl KvApp {
                     let arrival = Arrival { id: &id, channel, payload: &payload, from, hop };
                     observer.on_arrival(at, &arrival);
                 }
+            }
+            Fact::Message { channel: INVITATIONS, payload, .. } => {
+                self.roster.on_invitation(node, time.now, &payload);
             }
             Fact::StateTooLong { len, max } => {
                 tracing::warn!(

@@ -38,7 +38,7 @@ pub(super) struct RestoredNode {
     pub(super) store_service: StoreService,
     /// Addresses of the nodes that were live at the end of the last run.
     pub(super) members: Vec<SocketAddr>,
-    pub(super) roster: Option<Roster>,
+    pub(super) roster: Roster,
     pub(super) uptime: Option<UptimeReporter>,
     pub(super) elector: Option<Elector>,
 }
@@ -56,7 +56,8 @@ pub(super) fn restore(
     let foreign =
         |reason| DiskError::Foreign { path: storage.data_dir.clone().unwrap_or_default(), reason };
     let members = opened.as_ref().map(|it| it.saved.members.clone()).unwrap_or_default();
-    let roster = opened.as_ref().map(|it| Roster::restore(time.now, it.roster.clone()));
+    let roster =
+        opened.as_ref().map(|it| Roster::restore(time.now, it.roster.clone())).unwrap_or_default();
     // The programs beside the node have probably kept running through a quick restart, and must keep their sessions.
     let is_quick_restart = opened.as_ref().is_some_and(|it| it.is_quick_restart);
     let uptime = (!is_quick_restart).then(|| UptimeReporter::new(time.now));

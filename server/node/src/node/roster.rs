@@ -4,12 +4,12 @@
 //! the gossip layer heals only the partitions that it has seen begin. So A keeps looking for B and C until it has met them
 //! once. From then on the gossip layer is responsible for them.
 //!
-//! A member's address may have gone to another cluster, so the node merges only with a process that has the member's name.
-//! Names can be reused too. The roster therefore drops the members that have left or were forgotten, and those that have been
-//! absent for a day of running time.
+//! B's address may have gone to another cluster, and so may B's name, which is that address by default. So A does not join B,
+//! but sends it an *invitation*. B joins A only if B remembers A too. The roster keeps a node that has left, so that its
+//! invitation is accepted, but does not invite that node. Any member is dropped after a day of running time without it.
 //!
 //! ```text
-//! roster:  version | (name | address as text | seconds until the entry expires)...
+//! roster:  version | (name | address as text | kind | seconds until the entry expires)...
 //! ```
 
 use std::cmp::Reverse;
@@ -21,13 +21,20 @@ use bytes::Bytes;
 use kv_config::member_role::{CELL, is_node};
 use kv_config::names;
 use rumormill::codec::{Malformed, Reader, Write as _};
-use rumormill::{Instant, MemberState, Node, NodeName};
+use rumormill::{Instant, Member, MemberState, Node, NodeName};
+
+use super::name_conflicts::{decode_report, encode_report};
+use crate::channels::INVITATIONS;
 
 const VERSION: u8 = 1;
 /// Running time after which an absent member is dropped. The gossip layer gives up on a dead member after the same time.
 const KEPT_FOR: Duration = Duration::from_secs(24 * 3_600);
 /// Maximum number of members. Beyond it, those that have been absent for longest are dropped.
 const MEMBERS_MAX: usize = 64;
+/// Number of live nodes that are saved on each side of this node in the order of names, and number of saved servers.
+const NEIGHBORS: usize = 12;
+/// Minimum time between two accepted invitations, each of which opens a connection.
+const ACCEPT_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval between the searches of a small cluster. The first search waits too, because the plain joins usually succeed.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(3);
 /// Number of members that each search contacts, and size of the cluster above which the interval grows.
@@ -44,11 +51,21 @@ pub(super) struct Roster {
     members_version: Option<u64>,
     refresh_at: Instant,
     searched_at: Instant,
+    accept_at: Instant,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum EntryKind {
+    Node = 0,
+    Server = 1,
+    /// A member that has left.
+    Departed = 2,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct RosterEntry {
     addr: SocketAddr,
+    kind: EntryKind,
     /// The end of the entry, or `None` while the member is live.
     expires_at: Option<Instant>,
     /// Time of the last search for the member, or `None` once the member has been live in this run.
@@ -84,21 +101,30 @@ impl Roster {
         self.refresh_at = now + REFRESH_INTERVAL;
         // Live members are dropped here, and are added again below with their present addresses.
         self.entries.retain(|name, entry| {
-            let is_absent =
-                node.member(name.as_bytes()).is_none_or(|it| it.state == MemberState::Dead);
+            let state = node.member(name.as_bytes()).map(|member| member.state);
+            if state == Some(MemberState::Left) {
+                entry.kind = EntryKind::Departed;
+            }
+            let is_absent = state.is_none_or(|state| !state.is_live());
             let is_replaced = node.members_at(entry.addr).live().next().is_some();
             is_absent && !is_replaced && now < *entry.expires_at.get_or_insert(now + KEPT_FOR)
         });
-        let others = node.members().live().filter(|member| member.name != node.local().name);
-        for member in
-            others.filter(|it| is_node(it) || it.tag(CELL).is_some()).take(MEMBERS_MAX / 2)
+        let servers = node
+            .members()
+            .live()
+            .filter(is_server)
+            .take(NEIGHBORS)
+            .map(|it| (it, EntryKind::Server));
+        for (member, kind) in
+            neighbors(node).into_iter().map(|it| (it, EntryKind::Node)).chain(servers)
         {
-            let entry = RosterEntry { addr: member.addr, expires_at: None, sought_at: None };
+            let entry = RosterEntry { addr: member.addr, kind, expires_at: None, sought_at: None };
             self.entries.insert(member.name.clone(), entry);
         }
         while self.entries.len() > MEMBERS_MAX {
             let absent = self.entries.iter().filter_map(|(name, it)| Some((it.expires_at?, name)));
-            let oldest = absent.min().expect("at most half of the members are live").1.clone();
+            let oldest =
+                absent.min().expect("the live members alone are below the limit").1.clone();
             self.entries.remove(&oldest);
         }
         let encoded = self.encode(now);
@@ -113,12 +139,40 @@ impl Roster {
             return;
         }
         self.searched_at = now;
-        let mut unmet: Vec<_> =
-            self.entries.iter_mut().filter(|(_, it)| it.sought_at.is_some()).collect();
+        let is_wanted = |entry: &RosterEntry| match entry.kind {
+            EntryKind::Node => true,
+            // Servers keep no roster of nodes, so only the name protects this search. One server leads to all others.
+            EntryKind::Server => !node.members().live().any(|member| is_server(&member)),
+            EntryKind::Departed => false,
+        };
+        let mut unmet: Vec<_> = self
+            .entries
+            .iter_mut()
+            .filter(|(_, it)| it.sought_at.is_some() && is_wanted(it))
+            .collect();
         unmet.sort_by_key(|(_, entry)| (entry.sought_at, Reverse(entry.expires_at)));
         for (name, entry) in unmet.into_iter().take(SEARCH_WIDTH) {
             entry.sought_at = Some(now);
-            node.seek_member(now, name, entry.addr);
+            if entry.kind == EntryKind::Server {
+                node.seek_member(now, name, entry.addr);
+            } else {
+                let invitation = encode_report(node.local().name, node.local().addr);
+                let sent = node.send_to_addr(now, entry.addr, INVITATIONS, &invitation);
+                debug_assert!(sent.is_ok(), "a name and an address fit into every datagram");
+            }
+        }
+    }
+
+    /// Joins the sender of an invitation, if this node remembers that sender and does not list it as live.
+    pub(super) fn on_invitation(&mut self, node: &mut Node, now: Instant, invitation: &[u8]) {
+        let Some((name, addr)) = decode_report(invitation) else { return };
+        let is_missed = match node.member(name.as_bytes()) {
+            Some(member) => !member.state.is_live(),
+            None => self.entries.contains_key(&name),
+        };
+        if is_missed && self.accept_at <= now {
+            self.accept_at = now + ACCEPT_INTERVAL;
+            node.seek_member(now, &name, addr);
         }
     }
 
@@ -127,10 +181,28 @@ impl Roster {
         for (name, entry) in &self.entries {
             out.put_bytes(name.as_bytes());
             out.put_bytes(entry.addr.to_string().as_bytes());
+            out.push(entry.kind as u8);
             out.put_u64(entry.expires_at.map_or(KEPT_FOR, |at| at.saturating_since(now)).as_secs());
         }
         out.into()
     }
+}
+
+fn is_server(member: &Member<'_>) -> bool {
+    member.tag(CELL).is_some()
+}
+
+/// Returns the live nodes next to this node in the ring of names. Even in a large cluster, the saved nodes then
+/// save this node too, and so accept its invitations.
+fn neighbors(node: &Node) -> Vec<Member<'_>> {
+    let own = node.local().name;
+    let mut ring: Vec<_> =
+        node.members().live().filter(|it| it.name != own && is_node(it)).collect();
+    ring.sort_unstable_by_key(|member| (member.name < own, member.name));
+    if ring.len() > 2 * NEIGHBORS {
+        ring.drain(NEIGHBORS..ring.len() - NEIGHBORS);
+    }
+    ring
 }
 
 fn decode(now: Instant, saved: &[u8]) -> Result<BTreeMap<NodeName, RosterEntry>, Malformed> {
@@ -143,10 +215,12 @@ fn decode(now: Instant, saved: &[u8]) -> Result<BTreeMap<NodeName, RosterEntry>,
         let name =
             NodeName::new(reader.bytes(usize::MAX, "name")?).map_err(|_| Malformed("name"))?;
         let addr = reader.text(usize::MAX, "address")?.parse().map_err(|_| Malformed("address"))?;
+        let kinds = [EntryKind::Node, EntryKind::Server, EntryKind::Departed];
+        let kind = *kinds.get(usize::from(reader.u8("kind")?)).ok_or(Malformed("kind"))?;
         let remaining = Duration::from_secs(reader.u64("expiry")?).min(KEPT_FOR);
         entries.insert(
             name,
-            RosterEntry { addr, expires_at: Some(now + remaining), sought_at: Some(now) },
+            RosterEntry { addr, kind, expires_at: Some(now + remaining), sought_at: Some(now) },
         );
     }
     Ok(entries)
@@ -159,7 +233,7 @@ mod tests {
     use super::*;
 
     /// A roster with the member `b`, which expires after 1 000 s.
-    const FORMAT_1: &[u8] = b"\x01\x01b\x0d10.0.0.2:7946\xe8\x07";
+    const FORMAT_1: &[u8] = b"\x01\x01b\x0d10.0.0.2:7946\x00\xe8\x07";
 
     /// Runs a lone node for some seconds, and returns the roster that it has saved.
     fn run_alone(mut roster: Roster, seconds: u64) -> Bytes {
