@@ -28,7 +28,7 @@ use thiserror::Error;
 pub(crate) use backup::SnapshotReply;
 use writer::{Files, FreeSpace, Job, Writer};
 
-const FILE: &str = "store.redb";
+pub(crate) const FILE: &str = "store.redb";
 const WATERMARK_FILE: &str = "store.watermark";
 const ABOUT: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("about");
 const ITEMS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("items");
@@ -176,8 +176,6 @@ pub struct Disk {
     writer: storage::WorkerThread<Job>,
     written: u64,
     free_space: FreeSpace,
-    /// Whether the previous run wrote to the store only moments before it was opened, as in an upgrade.
-    pub(crate) is_quick_restart: bool,
     /// The roster at the start. It is empty in a copy, which may be meant for a trial outside the cluster.
     pub(crate) roster: Bytes,
     /// Identifies this copy of the store, if the node may have voted after [`Saved::ballot`] because the store was moved,
@@ -210,7 +208,6 @@ impl Disk {
             // redb would treat an empty file as a new database.
             return Err(open_error(StorageError::Damaged("it is empty".to_owned())));
         }
-        let is_quick_restart = was_just_written(&path);
         let database = storage::open(&path).map_err(open_error)?;
         if let Some(found) = unsupported_format(&database).map_err(open_error)? {
             return Err(DiskError::Newer { path, found });
@@ -270,7 +267,7 @@ impl Disk {
             Writer::new(files, fsync, free_space.clone(), on_synced).map_err(folder_error)?;
         let writer =
             storage::WorkerThread::start(move |work: &_| writer.run(work)).map_err(folder_error)?;
-        Ok((Self { writer, written: 0, free_space, is_quick_restart, roster, copy_id }, content))
+        Ok((Self { writer, written: 0, free_space, roster, copy_id }, content))
     }
 
     /// Returns how many bytes of changes may be pending before clients must wait, so that the disk has space for every
@@ -365,13 +362,6 @@ fn creation_time(path: &Path) -> String {
     let created = fs::metadata(path).and_then(|about| about.created()).ok();
     let created = created.and_then(|created| created.duration_since(std::time::UNIX_EPOCH).ok());
     created.map(|created| created.as_nanos().to_string()).unwrap_or_default()
-}
-
-/// Returns whether a file was written within the 5 s for which a cell lets the node of a session be away. A clean shutdown of
-/// every release writes to the store.
-fn was_just_written(path: &Path) -> bool {
-    let modified = fs::metadata(path).and_then(|about| about.modified());
-    modified.is_ok_and(|at| at.elapsed().is_ok_and(|age| age <= Duration::from_secs(5)))
 }
 
 /// Names a copy of a store. A new file has a new creation time, and a file that was overwritten gets a new database id.

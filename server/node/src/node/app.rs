@@ -50,6 +50,8 @@ pub(super) struct AppSettings {
     pub(super) random_seed: u64,
     pub(super) uses_steady_view: bool,
     pub(super) leave_timeout: Option<Duration>,
+    /// Time for which the node has run so far, including the runs before quick restarts.
+    pub(super) uptime: Duration,
 }
 
 /// The logic of a node.
@@ -86,8 +88,7 @@ pub(crate) struct KvApp {
     seeds: Vec<SocketAddr>,
     silent_seeds: SilentSeeds,
     roster: Roster,
-    /// `None` after a quick restart.
-    uptime: Option<UptimeReporter>,
+    uptime: UptimeReporter,
     joins: Joins,
     startup: Startup,
     name_conflicts: NameConflicts,
@@ -103,10 +104,16 @@ impl KvApp {
         restored: RestoredNode,
         settings: AppSettings,
     ) -> Self {
-        let RestoredNode { started_at, mut store_service, members, roster, uptime, elector } =
-            restored;
-        let AppSettings { host, seeds, seed_names, random_seed, uses_steady_view, leave_timeout } =
-            settings;
+        let RestoredNode { started_at, mut store_service, members, roster, elector } = restored;
+        let AppSettings {
+            host,
+            seeds,
+            seed_names,
+            random_seed,
+            uses_steady_view,
+            leave_timeout,
+            uptime,
+        } = settings;
         node.join(time.now, &seeds);
         // Each address is tried once. Afterwards the roster searches for the members by name.
         node.join(time.now, &members);
@@ -136,7 +143,7 @@ impl KvApp {
             seeds,
             silent_seeds: SilentSeeds::default(),
             roster,
-            uptime,
+            uptime: UptimeReporter::new(time.now, uptime),
             joins: Joins::default(),
             startup,
             name_conflicts: NameConflicts::default(),
@@ -580,9 +587,7 @@ impl KvApp {
     pub(super) fn begin_turn(&mut self, node: &mut Node, time: Time) {
         self.poll_seed_names(node, time);
         self.poll_roster(node, time.now);
-        if let Some(uptime) = &mut self.uptime {
-            uptime.on_turn(node, time.now);
-        }
+        self.uptime.on_turn(node, time.now, &*self.host);
         self.settle_joins(node, time);
         self.check_by_joining(node, time);
         self.resume_writes(node, time);

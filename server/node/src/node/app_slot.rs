@@ -1,6 +1,7 @@
 //! Runs the node's logic on the mio runtime, with the real clocks and the sockets of Redis clients.
 
 use std::net::SocketAddr;
+use std::sync::mpsc::SyncSender;
 
 use kv_config::answers::HostFault;
 use kv_node_shared::{Observer, wall};
@@ -13,6 +14,7 @@ use super::command::Command;
 use super::host::{Host, Time};
 use super::http::{HttpState, change_keys};
 use super::snapshot::NodeSnapshot;
+use super::uptime_file::UptimeFile;
 
 /// Holds the application. The slot is filled before the event loop runs, because the runtime exists before its node.
 #[derive(Debug, Default)]
@@ -33,13 +35,35 @@ pub(super) fn real_time(now: Instant) -> Time {
 
 /// The real operating system.
 #[derive(Debug)]
-pub(super) struct RealHost(pub(super) Handle<Command>);
+pub(super) struct RealHost {
+    handle: Handle<Command>,
+    /// The thread that keeps the file with the uptime.
+    uptime_keeper: Option<SyncSender<()>>,
+}
+
+impl RealHost {
+    pub(super) fn new(handle: Handle<Command>, uptime_file: Option<&UptimeFile>) -> Self {
+        // A node must start on a full disk too, so that it can serve reads.
+        let uptime_keeper = uptime_file.map(UptimeFile::keep).transpose().unwrap_or_else(|error| {
+            tracing::warn!(%error, "the uptime cannot be saved, so a restart while the cell is away may end this node's sessions");
+            None
+        });
+        Self { handle, uptime_keeper }
+    }
+}
 
 impl Host for RealHost {
     fn spawn_lookup(&self, job: LookupJob) {
-        let handle = self.0.clone();
+        let handle = self.handle.clone();
         // A full queue wakes the loop anyway.
         spawn_lookup(job, move || handle.send(Command::LookupFinished).unwrap_or_default());
+    }
+
+    fn record_running(&self) {
+        if let Some(keeper) = &self.uptime_keeper {
+            // If the queue is full, the thread will touch the file anyway.
+            let _ = keeper.try_send(());
+        }
     }
 
     fn file_fault(&self) -> Option<HostFault> {

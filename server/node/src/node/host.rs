@@ -28,10 +28,12 @@ impl From<Time> for Now {
     }
 }
 
-/// The services of the operating system, apart from the disk.
+/// The services of the operating system, apart from the store.
 pub(super) trait Host: Debug {
     /// Runs a lookup in the background, and gives the node a turn afterwards.
     fn spawn_lookup(&self, job: LookupJob);
+    /// Notes on the disk, if there is one, that the node still runs.
+    fn record_running(&self);
     /// Returns the fault of a process that is short of file descriptors.
     fn file_fault(&self) -> Option<HostFault>;
 }

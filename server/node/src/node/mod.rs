@@ -32,6 +32,7 @@ mod store_service;
 mod thesis_sync;
 mod unready;
 mod uptime;
+mod uptime_file;
 mod watchers;
 mod write;
 mod write_latency;
@@ -55,6 +56,7 @@ pub(crate) use command::Command;
 use http::{EventLoop, HttpServer, HttpState, NodeTls};
 use named_cell::NamedCell;
 use restore::{OpenedDisk, RandomSeeds, RestoredNode};
+use uptime_file::UptimeFile;
 
 pub use check::check;
 pub use dns::{DnsConfig, DnsError, Domain};
@@ -147,19 +149,22 @@ pub fn run_to_end(
         let name = names::text(node.local().name);
         observer.on_start(wall(), node, setup.trace_name.as_ref().unwrap_or(&name));
     }
+    let uptime_file = storage.data_dir.as_deref().map(UptimeFile::read);
     let restored =
         runtime.call(key, |node, now| open_store(node, now, setup, storage, extra, &handle))?;
+    let host = Box::new(RealHost::new(handle.clone(), uptime_file.as_ref()));
     let (clients, resp) = open_resp(setup, storage, extra)?.unzip();
     let bound = runtime.local_addr(key);
     let lan = seeds::start_lan_discovery(setup, addr, bound)?;
     let resolver = setup.resolver.clone().of_node(bound).with_lan(lan);
     let settings = AppSettings {
-        host: Box::new(RealHost(handle.clone())),
+        host,
         seeds,
         seed_names: seeds::follow_names(addr, &names, &resolver),
         random_seed: u64::from_be_bytes(random_seed()?),
         uses_steady_view: !extra.lists_excluded,
         leave_timeout: extra.leave_timeout,
+        uptime: uptime_file.map(|file| file.uptime()).unwrap_or_default(),
     };
     let mut app =
         runtime.call(key, |node, now| KvApp::start(node, real_time(now), restored, settings));
@@ -189,6 +194,15 @@ pub fn run_to_end(
     }
     (app.clients, app.observer) = (clients, observer);
     runtime.app_mut().0 = Some(Box::new(RunningApp { app, key, http_state: state }));
+    run_loop(runtime, key, http_server)
+}
+
+/// Runs the event loop until the node has left, and then closes the disk and the HTTP port.
+fn run_loop(
+    mut runtime: Runtime<AppSlot>,
+    key: NodeKey,
+    http_server: Option<HttpServer>,
+) -> Result<Ending, NodeError> {
     let ended = runtime.run();
     if let Some(observer) = runtime.app_mut().observer() {
         observer.on_end();
@@ -269,7 +283,6 @@ fn open_store(
         storage.data_dir.as_ref().map(|folder| Disk::open(folder, storage.fsync, on_synced));
     let opened = opened.transpose()?.map(|(disk, saved)| OpenedDisk {
         copy_id: disk.copy_id.clone(),
-        is_quick_restart: disk.is_quick_restart,
         roster: disk.roster.clone(),
         disk: Box::new(disk),
         saved,

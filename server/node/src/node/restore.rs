@@ -12,14 +12,12 @@ use super::persistence::Persistence;
 use super::roster::Roster;
 use super::setup::{ExtraSettings, Storage};
 use super::store_service::StoreService;
-use super::uptime::UptimeReporter;
 use crate::disk::{DiskError, Saved};
 
 /// A disk, with the content that it had when it was opened.
 pub(super) struct OpenedDisk {
     pub(super) disk: Box<dyn StoreDisk>,
     pub(super) saved: Saved,
-    pub(super) is_quick_restart: bool,
     pub(super) roster: Bytes,
     /// Identifies the store if it is a copy or has lost data, so that its vote may be outdated.
     pub(super) copy_id: Option<String>,
@@ -39,7 +37,6 @@ pub(super) struct RestoredNode {
     /// Addresses of the nodes that were live at the end of the last run.
     pub(super) members: Vec<SocketAddr>,
     pub(super) roster: Roster,
-    pub(super) uptime: Option<UptimeReporter>,
     pub(super) elector: Option<Elector>,
 }
 
@@ -58,9 +55,6 @@ pub(super) fn restore(
     let members = opened.as_ref().map(|it| it.saved.members.clone()).unwrap_or_default();
     let roster =
         opened.as_ref().map(|it| Roster::restore(time.now, it.roster.clone())).unwrap_or_default();
-    // The programs beside the node have probably kept running through a quick restart, and must keep their sessions.
-    let is_quick_restart = opened.as_ref().is_some_and(|it| it.is_quick_restart);
-    let uptime = (!is_quick_restart).then(|| UptimeReporter::new(time.now));
     let vote = opened.as_ref().map(|it| it.saved.ballot.clone()).unwrap_or_default();
     let mut copy_id = opened.as_ref().and_then(|it| it.copy_id.clone());
     let disk = opened.map(|it| (Persistence::new(it.disk, storage.fsync), it.saved));
@@ -82,5 +76,5 @@ pub(super) fn restore(
             ballot.map_err(|error| foreign(format!("its last vote cannot be read: {error}")))?;
         elector = Some(Elector::new(node, time.now, candidacy, ballot, copy_id, seeds.election));
     }
-    Ok(RestoredNode { started_at: time.now, store_service, members, roster, uptime, elector })
+    Ok(RestoredNode { started_at: time.now, store_service, members, roster, elector })
 }

@@ -49,7 +49,7 @@ impl MemoryDisk {
             members,
             ballot,
         };
-        OpenedDisk { disk: Box::new(self.clone()), saved, is_quick_restart: false, roster, copy_id }
+        OpenedDisk { disk: Box::new(self.clone()), saved, roster, copy_id }
     }
 
     pub(super) fn needs_sync(&self) -> bool {

@@ -324,6 +324,7 @@ impl Fleet {
                 random_seed: self.chance.below(u64::MAX),
                 uses_steady_view: true,
                 leave_timeout: None,
+                uptime: Duration::ZERO,
             };
             let opened = disk.as_ref().map(MemoryDisk::open);
             (process.disk, process.sync_takes) = (disk, self.plan.sync_takes);

@@ -32,6 +32,8 @@ impl Host for VirtualHost {
         self.has_finished_lookup.set(true);
     }
 
+    fn record_running(&self) {}
+
     fn file_fault(&self) -> Option<HostFault> {
         None
     }
