@@ -53,6 +53,12 @@ fn run_command() -> ExitCode {
         Command::Join(args) => args.run().map_err(Into::into),
         Command::Forget(args) => args.run().map_err(Into::into),
         Command::Leave(args) => match args.run() {
+            Ok(true) if args.decommission => {
+                tell(
+                    "kv-demo: keep the node's --data-dir: start the node again, and repeat this command when another node is reachable",
+                );
+                return ExitCode::from(EXIT_LOSSES);
+            }
             Ok(true) => return report_losses(),
             left => left.map(drop).map_err(Into::into),
         },

@@ -62,7 +62,7 @@ pub(crate) struct LeaveArgs {
     timeout: u32,
     /// Succeed only once another node has all keys, so that you can delete this node's --data-dir afterwards
     #[arg(long)]
-    decommission: bool,
+    pub(crate) decommission: bool,
 }
 
 impl LeaveArgs {
