@@ -254,7 +254,7 @@ def unfinished_files(context):
         with stalled_backup("interrupted") as backup:
             operate(server, "backup", file)
             expect(len(os.listdir(folder)) == 2, "the running backup has lost its file:", os.listdir(folder))
-            expect(backup.stop() != 0, "an interrupted backup has succeeded")
+            expect(backup.stop() == -signal.SIGTERM, "a shell would not see that the backup was interrupted")
         expect(os.listdir(folder) == [file.name], "a temporary file is left:", os.listdir(folder))
         expect(json.loads(file.read_bytes()), "the backup is empty")
 

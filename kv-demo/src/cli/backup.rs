@@ -34,7 +34,7 @@ impl BackupArgs {
         if is_standard_stream(&self.file) && io::stdout().is_terminal() {
             return Err("a backup is binary: redirect standard output, or specify a file".into());
         }
-        kv_config::signals::exit_until_handled()?;
+        kv_config::signals::clean_up_on_signal()?;
         let progress = notify_if_slow("the node is copying its store".to_owned());
         let mut download = NodeClient::with_timeout(self.http.clone(), TIMEOUT).backup()?;
         drop(progress);

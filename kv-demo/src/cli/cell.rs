@@ -417,7 +417,7 @@ impl CellArgs {
                 operate::transfer(&cell.client(), name.as_deref(), format, out)?;
             }
             Some(CellCommand::Backup { file, stale, format, cell }) => {
-                kv_config::signals::exit_until_handled()?;
+                kv_config::signals::clean_up_on_signal()?;
                 backup::backup(&cell.client(), file, *stale, *format == MembersFormat::Json, out)?;
             }
             Some(CellCommand::Restore { file, overwrite, format, cell }) => {

@@ -66,14 +66,16 @@ pub fn replace(
     rumormill_basics::directory::sync_parent(&path)
 }
 
-/// Removes the temporary files of this process, and exits. Signal handlers need this, because an exit runs no destructors.
-pub(crate) fn discard_all_and_exit(code: i32) -> ! {
-    // The list stays locked, so that no other thread can create a further file.
+/// Removes the temporary files of this process. Signal handlers need this, because an exit runs no destructors.
+///
+/// Keep the result until the process has ended, so that no other thread can create a further file.
+#[must_use]
+pub(crate) fn discard_all() -> impl Sized {
     let paths = unfinished();
     for path in paths.iter() {
         let _ = fs::remove_file(path);
     }
-    std::process::exit(code)
+    paths
 }
 
 /// Returns the file to which a symbolic link points. Unlike with [`fs::canonicalize`], the file need not exist yet.

@@ -97,7 +97,20 @@ fn cover_startup(starting: Recipient, reload: Option<Handler>) -> io::Result<()>
 
 /// Exits with code 130, and leaves no unfinished [output file](output_file) behind.
 pub fn exit_interrupted() -> ! {
-    output_file::discard_all_and_exit(EXIT_INTERRUPTED)
+    let _no_new_files = output_file::discard_all();
+    process::exit(EXIT_INTERRUPTED)
+}
+
+/// Makes a termination signal remove the unfinished [output files](output_file), and then end the process as usual.
+///
+/// A shell stops a script at Ctrl-C only if the signal has killed the running command. After an exit code, the script would go
+/// on, and might delete older backups.
+///
+/// # Errors
+///
+/// If a signal handler or a thread cannot be created.
+pub fn clean_up_on_signal() -> io::Result<()> {
+    serve(system::cleanup_handlers)
 }
 
 /// Asks a server that has called [`defer_until_handled`] to stop gracefully. The request does not count as a signal.
@@ -202,9 +215,14 @@ fn count_signals(end: &StopHandler) -> Handler {
 }
 
 fn install(end: &StopHandler, reload: Option<Handler>) -> io::Result<()> {
+    serve(|| system::handlers(end, reload))
+}
+
+/// Starts a thread that calls the handlers. `subscribe` runs inside that thread's runtime.
+fn serve(subscribe: impl FnOnce() -> io::Result<Vec<(system::Signal, Handler)>>) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
     let entered = runtime.enter();
-    for (mut signal, handler) in system::handlers(end, reload)? {
+    for (mut signal, handler) in subscribe()? {
         runtime.spawn(async move {
             while signal.recv().await.is_some() {
                 handler();
@@ -221,7 +239,8 @@ mod system {
     use std::sync::Arc;
     use std::{fs, io};
 
-    use tokio::signal::unix::{Signal, SignalKind, signal};
+    pub(super) use tokio::signal::unix::Signal;
+    use tokio::signal::unix::{SignalKind, signal};
 
     use super::{Handler, Stop, StopHandler, count_signals};
 
@@ -229,10 +248,8 @@ mod system {
         end: &StopHandler,
         reload: Option<Handler>,
     ) -> io::Result<Vec<(Signal, Handler)>> {
-        let ignored = ignored(&fs::read_to_string("/proc/self/status").unwrap_or_default());
-        let unless_ignored = |kind: SignalKind, handler: &Handler| {
-            (ignored >> (kind.as_raw_value() - 1) & 1 == 0).then(|| Arc::clone(handler))
-        };
+        let unless_ignored =
+            |kind: SignalKind, handler: &Handler| (!is_ignored(kind)).then(|| Arc::clone(handler));
         let counted = count_signals(end);
         let end = Arc::clone(end);
         let uncounted: Handler = Arc::new(move || end(Stop::Gracefully));
@@ -254,6 +271,27 @@ mod system {
             .collect()
     }
 
+    pub(super) fn cleanup_handlers() -> io::Result<Vec<(Signal, Handler)>> {
+        fn die(kind: SignalKind) {
+            let _no_new_files = crate::output_file::discard_all();
+            // The first process of a container cannot be killed by its own signal.
+            if std::process::id() != 1 {
+                let _ = signal_hook::low_level::emulate_default_handler(kind.as_raw_value());
+            }
+            std::process::exit(super::EXIT_INTERRUPTED);
+        }
+        [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()]
+            .into_iter()
+            .filter(|&kind| !is_ignored(kind))
+            .map(|kind| Ok((signal(kind)?, Arc::new(move || die(kind)) as Handler)))
+            .collect()
+    }
+
+    fn is_ignored(kind: SignalKind) -> bool {
+        let mask = ignored(&fs::read_to_string("/proc/self/status").unwrap_or_default());
+        mask >> (kind.as_raw_value() - 1) & 1 == 1
+    }
+
     /// Whether the process has a controlling terminal that is still open.
     fn has_terminal() -> bool {
         fs::File::open("/dev/tty").is_ok()
@@ -271,15 +309,21 @@ mod system {
 mod system {
     use std::io;
 
-    use tokio::signal::windows::{CtrlC, ctrl_c};
+    pub(super) use tokio::signal::windows::CtrlC as Signal;
+    use tokio::signal::windows::ctrl_c;
 
     use super::{Handler, StopHandler, count_signals};
 
     pub(super) fn handlers(
         end: &StopHandler,
         _: Option<Handler>,
-    ) -> io::Result<[(CtrlC, Handler); 1]> {
-        Ok([(ctrl_c()?, count_signals(end))])
+    ) -> io::Result<Vec<(Signal, Handler)>> {
+        Ok(vec![(ctrl_c()?, count_signals(end))])
+    }
+
+    pub(super) fn cleanup_handlers() -> io::Result<Vec<(Signal, Handler)>> {
+        let exit: Handler = std::sync::Arc::new(|| super::exit_interrupted());
+        Ok(vec![(ctrl_c()?, exit)])
     }
 }
 

@@ -21,7 +21,7 @@ pub struct PlayArgs {
 
 impl PlayArgs {
     pub(super) fn run(&self) -> Outcome {
-        kv_config::signals::exit_until_handled()?;
+        kv_config::signals::clean_up_on_signal()?;
         if let Some(file) = &self.out {
             report::write_file(file, page::PLAY)?;
             tell(format!("the page is {}", file.display()));

@@ -35,7 +35,7 @@ pub struct ReportArgs {
 
 impl ReportArgs {
     pub(super) fn run(&self) -> Outcome {
-        kv_config::signals::exit_until_handled()?;
+        kv_config::signals::clean_up_on_signal()?;
         let file = self.html.clone().unwrap_or_else(|| self.dir.join(PAGE_NAME));
         let page = Page { file, then: self.open.into() };
         // Experiments store their traces in `runs`.
