@@ -27,7 +27,7 @@ def silent_node_at_start(context: Context) -> None:
     b.send_signal(signal.SIGSTOP)
     c.start()
     wait_until(lambda: c.get("/kv/colour").body == b"red", "c serves reads")
-    expect("answered" in c.get("/readyz").text, "c does not wait for b:", c.get("/readyz"))
+    expect("waits for b" in c.get("/readyz").text, "c does not wait for b:", c.get("/readyz"))
     b.send_signal(signal.SIGCONT)
     c.wait_ready()
 

@@ -412,7 +412,7 @@ impl KvApp {
             return;
         }
         self.leave.begin(time.now);
-        tracing::info!("leaving the cluster; a second signal ends the node at once");
+        tracing::info!("leaving the cluster; the second Ctrl-C or SIGTERM ends the node at once");
         self.store_service.start_handoff(time.now);
         self.directory.leave();
         if let Some(elector) = &mut self.elector {

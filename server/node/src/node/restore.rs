@@ -67,6 +67,10 @@ pub(super) fn restore(
         );
         // Writing the vote again ties it to the new file.
         store_service.save_ballot(vote.clone());
+    } else if let (Some(id), Some(_)) = (&copy_id, &extra.moved_store) {
+        tracing::warn!(
+            "--moved-store is ignored, because it names another copy of the store than this one, {id}"
+        );
     }
     let mut elector = None;
     if let Some(candidacy) = candidacy {

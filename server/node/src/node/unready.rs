@@ -59,7 +59,7 @@ impl fmt::Display for Unready {
             Self::MayBeKnown => f.write_str("the node is waiting for members that may know it"),
             Self::SilentNodes(nodes) => write!(
                 f,
-                "{WAITS_FOR}{}, by which it has not been accepted and answered yet: if this lasts, check the route and \
+                "{WAITS_FOR}{} to answer: if this lasts, check the route and \
                  the gossip port in both directions",
                 list(nodes, None)
             ),

@@ -44,6 +44,9 @@ impl core::fmt::Display for HandoffOutcome {
             (0, ..) => f.write_str("it has written nothing that must be handed over"),
             (_, _, 0) if *is_on_disk => f.write_str("its disk has what it wrote"),
             (_, _, 0) => f.write_str("nobody is left who has what it wrote"),
+            (_, 0, _) if *is_on_disk => {
+                f.write_str("no other member has all that it wrote, but its disk has")
+            }
             (_, 0, _) => f.write_str("no other member has all that it wrote"),
             (_, acked_by, members) if acked_by == members => {
                 f.write_str("all others have what it wrote")
