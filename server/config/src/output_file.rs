@@ -160,8 +160,8 @@ impl Drop for TemporaryFile {
     }
 }
 
-#[cfg(test)]
 #[cfg(target_os = "linux")]
+#[cfg(test)]
 mod tests {
     use std::io::Write as _;
     use std::time::SystemTime;
