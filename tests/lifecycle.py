@@ -28,6 +28,7 @@ def silent_node_at_start(context: Context) -> None:
     c.start()
     wait_until(lambda: c.get("/kv/colour").body == b"red", "c serves reads")
     expect("waits for b" in c.get("/readyz").text, "c does not wait for b:", c.get("/readyz"))
+    expect("waits for b" in c.cli("doctor").text, "doctor does not name b")
     b.send_signal(signal.SIGCONT)
     c.wait_ready()
 

@@ -46,12 +46,7 @@ const NEARLY_FULL_PERCENT: u64 = 90;
 #[must_use]
 pub fn diagnose(evidence: &Evidence) -> Vec<Problem> {
     let mut found = host::findings(evidence);
-    // Only the node knows whom it awaits, so no other finding can stand in for this one.
-    let wait =
-        evidence.unready.iter().chain(&evidence.warnings).find(|line| line.starts_with(WAITS_FOR));
-    found.extend(
-        wait.and_then(|line| line.rsplit_once(": ")).map(|(what, fix)| Problem::new(what, fix)),
-    );
+    found.extend(wait_finding(evidence));
     let Problems { cell, election } = Problems::of(&evidence.view);
     found.extend(election);
     // Gossip and Raft both know of a sick disk.
@@ -75,6 +70,13 @@ pub fn diagnose(evidence: &Evidence) -> Vec<Problem> {
     let notes = notes.chain(gossip::route_notes(evidence));
     found.extend(notes.map(|note| Problem { is_note: true, ..note }));
     found
+}
+
+/// Reports the members that the node awaits. Only the node knows them, so no other finding can stand in for this one.
+fn wait_finding(evidence: &Evidence) -> Option<Problem> {
+    let mut lines = evidence.unready.iter().chain(&evidence.warnings);
+    let (awaited, fix) = lines.find_map(|line| line.strip_prefix(WAITS_FOR))?.rsplit_once(": ")?;
+    Some(Problem::new(format!("the node waits for {awaited}"), fix))
 }
 
 const fn is_nearly_full(bytes: u64, bytes_max: u64) -> bool {
