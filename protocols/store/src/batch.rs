@@ -203,20 +203,4 @@ impl Store {
         });
         refused.sum()
     }
-
-    /// Completes a fetch by adopting a cover, and the floor of the tombstones that the fetch could not bring.
-    pub(crate) fn complete(&mut self, cover: &[(OriginIndex, u64)], floor: &Floor) {
-        for &(writer, number) in cover {
-            self.learn(writer, |received| received.raise(number));
-        }
-        if !cover.is_empty() {
-            self.is_cover_raised = true;
-            // Ignore origins that we do not know, since a peer could send any number of ids. An honest peer's floor
-            // only refers to origins that its batches have introduced.
-            let is_known = |(id, _): &(OriginId, u64)| self.origins.find(*id).is_some();
-            let writes = floor.writes.iter().filter(is_known).collect();
-            self.collector.floor.join(&Floor { writes, ..*floor });
-            self.drop_retired_from_floor();
-        }
-    }
 }

@@ -87,6 +87,14 @@ pub struct OutgoingMessage {
     pub by_stream: bool,
 }
 
+/// The way in which a message travels. A reply takes the way of its request, because datagrams may not reach the sender
+/// of a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Transport {
+    Datagram,
+    Stream,
+}
+
 /// Information about another member that has a store.
 #[derive(Clone, Debug, Default)]
 struct Peer {
@@ -134,8 +142,11 @@ const fn pause_after_ms(len: usize) -> u64 {
 }
 
 /// Timeout for the reply to a request.
-const fn reply_timeout_ms(is_by_stream: bool) -> u64 {
-    if is_by_stream { STREAM_REPLY_TIMEOUT_MS } else { REPLY_TIMEOUT_MS }
+const fn reply_timeout_ms(via: Transport) -> u64 {
+    match via {
+        Transport::Datagram => REPLY_TIMEOUT_MS,
+        Transport::Stream => STREAM_REPLY_TIMEOUT_MS,
+    }
 }
 
 /// A store, together with the anti-entropy protocol that synchronizes it with the stores of the other members.
@@ -168,8 +179,6 @@ pub struct Replica {
     /// Time of the last call.
     ticked: Now,
     out: VecDeque<OutgoingMessage>,
-    /// True while messages must go by streams.
-    by_stream: bool,
     initial_sync: InitialSync,
     handoff: Handoff,
     checks: Checks,
@@ -205,7 +214,6 @@ impl Replica {
             held_ack_requests: VecDeque::new(),
             ticked: Now::default(),
             out: VecDeque::new(),
-            by_stream: false,
             initial_sync: InitialSync::default(),
             handoff: Handoff::default(),
             checks: Checks::default(),
@@ -252,7 +260,7 @@ impl Replica {
         let peers = &self.peers;
         self.fetch.take_if(|fetch| !peers.contains_key(&fetch.from));
         // A member that does not know this node yet ignores its status, but replies to a request.
-        met.iter().for_each(|name| self.request_status(now, name));
+        met.iter().for_each(|name| self.request_status(now, name, Transport::Datagram));
         self.answer_early_requests(now);
     }
 
@@ -311,7 +319,7 @@ impl Replica {
         self.continue_checks();
         self.check_repair_deadline(now);
         self.resume_fetching_if_room();
-        self.continue_fetch(now);
+        self.continue_fetch(now, Transport::Datagram);
         self.check_fetch_deadline(now);
         if self.next_status_at <= now.steady_ms {
             self.send_periodic_status(now);
@@ -352,19 +360,17 @@ impl Replica {
         let asked = asked.filter_map(|(name, peer)| Some((peer.retry_at?, name.clone())));
         let mut silent: Vec<_> = asked.filter(|(at, _)| *at <= now.steady_ms).collect();
         silent.sort_unstable();
-        self.by_stream = true;
         for (_, name) in silent.into_iter().take(SILENT_RETRIES_MAX) {
             let Some(peer) = self.peers.get_mut(&name) else { continue };
             peer.retry_at = None;
             // The member may have restarted and forgotten us, so it gets summaries again only after it has
             // replied.
             if core::mem::take(&mut peer.is_responsive) {
-                self.send_summary(now, &name, SummaryKind::Recent);
+                self.send_summary(now, &name, SummaryKind::Recent, Transport::Stream);
             } else {
-                self.request_status(now, &name);
+                self.request_status(now, &name, Transport::Stream);
             }
         }
-        self.by_stream = false;
     }
 
     /// Sends the status to all members at once if the wall clock has jumped. The members need to know, because keys
@@ -417,51 +423,53 @@ impl Replica {
         let is_known = |peer: &Peer| peer.is_responsive && peer.role.is_some();
         let is_leaving = self.own_role() == HandoffRole::Leaving;
         if !is_leaving && self.peers.get(to).is_some_and(is_known) {
-            return self.send_summary(now, to, SummaryKind::Recent);
+            return self.send_summary(now, to, SummaryKind::Recent, Transport::Datagram);
         }
         let have = self.status(now);
         let len = wire::encode_status(&self.store.own().name, &have).len();
         // A stream loses nothing, so a long status needs a reply only if we wait for the member's role.
         let needs_role = is_leaving || self.peers.get(to).is_some_and(|peer| peer.role.is_none());
         let wants_reply = len <= SHORT_MAX || needs_role;
-        self.queue_status(now, to, &ReplicaStatus { wants_reply, ..have });
+        self.queue_status(now, to, &ReplicaStatus { wants_reply, ..have }, Transport::Datagram);
         len
     }
 
-    fn request_status(&mut self, now: Now, to: &[u8]) {
+    fn request_status(&mut self, now: Now, to: &[u8], via: Transport) {
         let have = self.status(now);
-        self.queue_status(now, to, &ReplicaStatus { wants_reply: true, ..have });
+        self.queue_status(now, to, &ReplicaStatus { wants_reply: true, ..have }, via);
     }
 
-    fn queue_status(&mut self, now: Now, to: &[u8], have: &ReplicaStatus) {
+    fn queue_status(&mut self, now: Now, to: &[u8], have: &ReplicaStatus, via: Transport) {
         let message = wire::encode_status(&self.store.own().name, have);
         if have.wants_reply {
-            self.send_request_for_status(now, to, message);
+            self.send_request_for_status(now, to, message, via);
         } else {
-            self.send(to, message);
+            self.send(to, message, via);
         }
     }
 
     /// Queues a message that the member answers with its status, and starts the timeout. Returns the message's length.
-    fn send_request_for_status(&mut self, now: Now, to: &[u8], message: Bytes) -> usize {
+    fn send_request_for_status(
+        &mut self,
+        now: Now,
+        to: &[u8],
+        message: Bytes,
+        via: Transport,
+    ) -> usize {
         let len = message.len();
-        let is_by_stream = self.send(to, message);
+        let sent_via = self.send(to, message, via);
         if let Some(peer) = self.peers.get_mut(to) {
-            peer.retry_at.get_or_insert(now.steady_ms + reply_timeout_ms(is_by_stream));
+            peer.retry_at.get_or_insert(now.steady_ms + reply_timeout_ms(sent_via));
         }
         len
     }
 
-    /// Queues a message. Returns whether the message will be sent over a stream.
-    fn send(&mut self, to: &[u8], message: Bytes) -> bool {
-        self.send_by(to, message, false)
-    }
-
-    /// Like [`send`](Self::send), but also uses a stream if `needs_stream` is true.
-    fn send_by(&mut self, to: &[u8], message: Bytes, needs_stream: bool) -> bool {
-        let by_stream = needs_stream || self.by_stream || message.len() > SHORT_MAX;
+    /// Queues a message, and returns its transport. A message that does not fit a datagram always takes a stream.
+    fn send(&mut self, to: &[u8], message: Bytes, via: Transport) -> Transport {
+        let via = if message.len() > SHORT_MAX { Transport::Stream } else { via };
+        let by_stream = via == Transport::Stream;
         self.out.push_back(OutgoingMessage { to: to.into(), message, by_stream });
-        by_stream
+        via
     }
 
     // ── Status of the members ───────────────────────────────────────────────────────────────────
@@ -469,7 +477,7 @@ impl Replica {
     /// Requests the status of all members. The replies acknowledge this node's writes.
     pub fn request_statuses(&mut self, now: Now) {
         let names: Vec<_> = self.peers.keys().cloned().collect();
-        names.iter().for_each(|name| self.request_status(now, name));
+        names.iter().for_each(|name| self.request_status(now, name, Transport::Datagram));
     }
 
     /// Returns whether a fetch is in progress.
@@ -544,6 +552,20 @@ impl Replica {
     ///
     /// Returns [`WireError`] if the message is invalid.
     pub fn receive(&mut self, now: Now, message: &Bytes) -> Result<(), WireError> {
+        self.on_message(now, message, Transport::Datagram)
+    }
+
+    /// Applies a message that arrived over a stream. Replies also use a stream, because datagrams may not reach the
+    /// sender.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`WireError`] if the message is invalid.
+    pub fn receive_by_stream(&mut self, now: Now, message: &Bytes) -> Result<(), WireError> {
+        self.on_message(now, message, Transport::Stream)
+    }
+
+    fn on_message(&mut self, now: Now, message: &Bytes, via: Transport) -> Result<(), WireError> {
         self.check_clock_jump(now);
         self.store.pass_time(now);
         match wire::decode(message, &mut self.store.origins)? {
@@ -555,9 +577,9 @@ impl Replica {
                 if matches!(direct, wire::DirectMessage::FetchRequest(_))
                     && !self.peers.contains_key(&*from)
                 {
-                    self.keep_early_request(now, &from, message);
+                    self.keep_early_request(now, &from, message, via);
                 }
-                self.on_direct_message(now, &from, direct)?;
+                self.on_direct_message(now, &from, direct, via)?;
             }
         }
         self.send_due_acks();
@@ -565,38 +587,32 @@ impl Replica {
         Ok(())
     }
 
-    /// Applies a message that arrived over a stream. Replies also use a stream, because datagrams may not reach the
-    /// sender.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`WireError`] if the message is invalid.
-    pub fn receive_by_stream(&mut self, now: Now, message: &Bytes) -> Result<(), WireError> {
-        self.by_stream = true;
-        let taken = self.receive(now, message);
-        self.by_stream = false;
-        taken
-    }
-
     fn on_direct_message(
         &mut self,
         now: Now,
         from: &[u8],
         message: wire::DirectMessage,
+        via: Transport,
     ) -> Result<(), WireError> {
         match message {
-            wire::DirectMessage::Status(status) => self.on_status(now, from, &status),
-            wire::DirectMessage::Summary(summary) => self.on_summary(now, from, &summary),
+            wire::DirectMessage::Status(status) => self.on_status(now, from, &status, via),
+            wire::DirectMessage::Summary(summary) => self.on_summary(now, from, &summary, via),
             wire::DirectMessage::AckRequest { write } => self.on_ack_request(from, write),
             wire::DirectMessage::Ack { write } => self.on_ack(from, write),
-            wire::DirectMessage::FetchRequest(request) => self.on_fetch_request(now, from, request),
+            wire::DirectMessage::FetchRequest(request) => {
+                self.on_fetch_request(now, from, request, via)
+            }
             wire::DirectMessage::Batch(batch) => {
                 self.check_times(&batch.records)?;
-                self.on_batch(now, from, batch);
+                self.on_batch(now, from, batch, via);
             }
-            wire::DirectMessage::LedgerPage(page) => self.on_ledger_page(now, from, &page),
-            wire::DirectMessage::CurrentWrites(left) => self.on_current_writes(now, from, left)?,
-            wire::DirectMessage::CheckRequest(request) => self.on_check_request(from, &request),
+            wire::DirectMessage::LedgerPage(page) => self.on_ledger_page(now, from, &page, via),
+            wire::DirectMessage::CurrentWrites(left) => {
+                self.on_current_writes(now, from, left, via)?
+            }
+            wire::DirectMessage::CheckRequest(request) => {
+                self.on_check_request(from, &request, via)
+            }
             wire::DirectMessage::Digests(digests) => self.on_digests(now, from, &digests),
             wire::DirectMessage::RepairRequest(request) => {
                 self.on_repair_request(now, from, request);
@@ -632,7 +648,7 @@ impl Replica {
         }
     }
 
-    fn on_status(&mut self, now: Now, from: &[u8], have: &ReplicaStatus) {
+    fn on_status(&mut self, now: Now, from: &[u8], have: &ReplicaStatus, via: Transport) {
         self.note_vector(from, &have.vector, have.ledger);
         if let Some(peer) = self.peers.get_mut(from) {
             peer.on_status(now, have.wall_ms, have.is_reply);
@@ -656,7 +672,7 @@ impl Replica {
             || !origins.ledger.includes(have.ledger)
             || is_more_out_of_order
         {
-            self.start_fetch(now, from);
+            self.start_fetch(now, from, via);
         }
         let is_behind =
             !have.vector.covers(&own) || out_of_order != 0 && out_of_order != have.out_of_order;
@@ -667,6 +683,7 @@ impl Replica {
                 now,
                 from,
                 &ReplicaStatus { is_reply: true, role, ..self.status(now) },
+                via,
             );
         }
     }

@@ -15,6 +15,7 @@
 //! | `exchange::summary` | short status messages |
 //! | `recency` | distinguishes delayed writes from lost writes |
 //! | `exchange::fetch`, `exchange::serve` | fetches missing writes, and answers the fetches of other members |
+//! | `coverage` | the writes that count as received at the end of a fetch |
 //! | `exchange::pace` | adapts fetches to the speed of a link |
 //! | `exchange::check`, `exchange::repair`, `store::check` | finds and repairs differences that version vectors do not show |
 //! | `exchange::acks` | acknowledgements of local writes |
@@ -51,6 +52,7 @@
 //! | `former_names` | deprecated names of methods |
 
 mod batch;
+mod coverage;
 mod current_writes;
 mod describe;
 mod digest;

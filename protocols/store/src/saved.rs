@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 
+use crate::coverage::Coverage;
 use crate::hlc::Hlc;
 use crate::origin::{Origin, OriginId, OriginIndex};
 use crate::store::{Limits, Store};
@@ -153,7 +154,11 @@ impl Store {
         else {
             return Err(WireError::Unknown);
         };
-        store.complete(&batch.cover.unwrap_or_default(), &batch.floor);
+        let coverage =
+            Coverage { cover: batch.cover.unwrap_or_default(), ledger: None, floor: batch.floor };
+        if !store.adopt(&coverage) {
+            return Err(WireError::Impossible("ledger"));
+        }
         // The clock continues from the last timestamp, however far that is ahead.
         store.clock.follow(Hlc::from_bits(batch.exchange), u64::MAX);
         store.changed.clear();

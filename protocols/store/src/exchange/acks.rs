@@ -5,7 +5,7 @@
 //! until that write has arrived, and then replies. So one request and one ack suffice, however late the write's
 //! broadcast is.
 
-use super::{REPLY_TIMEOUT_MS, Replica};
+use super::{REPLY_TIMEOUT_MS, Replica, Transport};
 use crate::origin::{OriginId, Origins};
 use crate::store::Now;
 use crate::wire::{self, HandoffRole, ReplicaStatus, SummaryKind};
@@ -47,7 +47,7 @@ impl Replica {
         let Some(peer) = self.peers.get_mut(to) else { return };
         if !peer.is_responsive && is_leaving {
             // The reply can make the member an heir, so the request must show all of our writes.
-            self.request_status(now, to);
+            self.request_status(now, to, Transport::Datagram);
             return;
         }
         if !peer.is_responsive {
@@ -57,7 +57,12 @@ impl Replica {
                 ledger: self.store.origins.ledger.checksum(),
                 ..ReplicaStatus::default()
             };
-            self.queue_status(now, to, &ReplicaStatus { wants_reply: true, ..question });
+            self.queue_status(
+                now,
+                to,
+                &ReplicaStatus { wants_reply: true, ..question },
+                Transport::Datagram,
+            );
             return;
         }
         let requests = &mut peer.ack_requests;
@@ -69,11 +74,15 @@ impl Replica {
         if number > requests.number {
             requests.number = number;
             let write = (self.store.origins.get(Origins::OWN).id, number);
-            self.send(to, wire::encode_ack_request(&self.store.own().name, write));
+            self.send(
+                to,
+                wire::encode_ack_request(&self.store.own().name, write),
+                Transport::Datagram,
+            );
         }
         if is_late {
             // Unlike an ack request, a summary falls back to a stream, and it makes the member fetch a lost write.
-            self.send_summary(now, to, SummaryKind::Recent);
+            self.send_summary(now, to, SummaryKind::Recent, Transport::Datagram);
         }
     }
 
@@ -89,17 +98,19 @@ impl Replica {
 
     /// Answers the held requests whose writes have arrived.
     pub(super) fn send_due_acks(&mut self) {
-        // An ack goes by datagram even if a stream has brought the write.
-        let by_stream = core::mem::take(&mut self.by_stream);
         let mut held = core::mem::take(&mut self.held_ack_requests);
         held.retain(|HeldAckRequest { from, write: (origin, number) }| {
             let frontier = self.store.origins.frontier(*origin);
             if frontier >= *number {
-                self.send(from, wire::encode_ack(&self.store.own().name, (*origin, frontier)));
+                self.send(
+                    from,
+                    wire::encode_ack(&self.store.own().name, (*origin, frontier)),
+                    Transport::Datagram,
+                );
             }
             frontier < *number
         });
-        (self.held_ack_requests, self.by_stream) = (held, by_stream);
+        self.held_ack_requests = held;
     }
 
     pub(super) fn on_ack(&mut self, from: &[u8], (origin, number): (OriginId, u64)) {

@@ -9,7 +9,7 @@
 //! 3. A completes its scan. If the digests differ, A sends the digest of each bucket of keys.
 //! 4. B finds the buckets that differ, and both members [repair](super::repair) those buckets.
 
-use super::Replica;
+use super::{Replica, Transport};
 use crate::digest::hash_numbers;
 use crate::state::scan::{BUCKETS, ScanPurpose};
 use crate::store::Now;
@@ -33,8 +33,6 @@ pub(super) struct Checks {
     /// Time from which the next check may start, on the steady clock. `None` until the first chance for a check.
     due_at: Option<u64>,
     hurried_left: u8,
-    /// True if the last request has had no reply, so that the next one uses a stream.
-    was_unanswered: bool,
     asking: Option<Asking>,
     answering: Option<Answering>,
 }
@@ -53,7 +51,7 @@ struct Asking {
 struct Answering {
     member: Box<[u8]>,
     id: u64,
-    by_stream: bool,
+    via: Transport,
     /// Our digests of the buckets, once the scan has ended.
     sums: Option<Vec<u64>>,
 }
@@ -75,7 +73,7 @@ fn total(sums: &[u64]) -> u64 {
 
 impl Replica {
     /// Starts a check if one is due. The member's summary has just shown that its vector equals ours.
-    pub(super) fn on_equal_vectors(&mut self, now: Now, member: &[u8]) {
+    pub(super) fn on_equal_vectors(&mut self, now: Now, member: &[u8], via: Transport) {
         let Some(due_at) = self.checks.due_at else { return self.schedule_check(now, 1) };
         let Some(peer) = self.peers.get(member).filter(|peer| peer.role.is_some()) else { return };
         if now.steady_ms < due_at || self.checks.is_busy() || !self.can_check() {
@@ -86,11 +84,13 @@ impl Replica {
         let clock_ms = theirs_ms.max(self.store.clock_ms()).saturating_add(EXPIRY_MARGIN_MS);
         let id = self.draw();
         let asking = Asking { member: member.into(), id, theirs: None };
-        self.checks.was_unanswered = self.checks.asking.replace(asking).is_some();
+        // If the last request has had no reply, datagrams may not reach the member.
+        let was_unanswered = self.checks.asking.replace(asking).is_some();
+        let via = if was_unanswered { Transport::Stream } else { via };
         self.store.begin_scan(ScanPurpose::Asking, clock_ms);
         let request = CheckRequest { id, writes: self.writes_checksum(), clock_ms };
         let message = wire::encode_check_request(&self.store.own().name, &request);
-        self.send_by(member, message, self.checks.was_unanswered);
+        self.send(member, message, via);
         let is_hurried = self.checks.hurried_left > 0;
         self.checks.hurried_left -= u8::from(is_hurried);
         self.schedule_check(now, if is_hurried { HURRY_FACTOR } else { 1 });
@@ -120,7 +120,7 @@ impl Replica {
         hash_numbers([origins.short_vector().checksum(), origins.ledger.checksum(), 0, 0])
     }
 
-    pub(super) fn on_check_request(&mut self, from: &[u8], request: &CheckRequest) {
+    pub(super) fn on_check_request(&mut self, from: &[u8], request: &CheckRequest, via: Transport) {
         if !self.peers.contains_key(from) {
             return;
         }
@@ -128,16 +128,15 @@ impl Replica {
             request.writes == self.writes_checksum() && request.clock_ms >= self.store.clock_ms();
         if is_comparable && self.can_check() && !self.checks.is_answering() {
             self.store.begin_scan(ScanPurpose::Answering, request.clock_ms);
-            let (id, by_stream) = (request.id, self.by_stream);
             self.checks.answering =
-                Some(Answering { member: from.into(), id, by_stream, sums: None });
+                Some(Answering { member: from.into(), id: request.id, via, sums: None });
         } else {
-            self.send_digests(from, &Digests { id: request.id, sums: Vec::new() }, false);
+            self.send_digests(from, &Digests { id: request.id, sums: Vec::new() }, via);
         }
     }
 
-    fn send_digests(&mut self, to: &[u8], digests: &Digests, by_stream: bool) {
-        self.send_by(to, wire::encode_digests(&self.store.own().name, digests), by_stream);
+    fn send_digests(&mut self, to: &[u8], digests: &Digests, via: Transport) {
+        self.send(to, wire::encode_digests(&self.store.own().name, digests), via);
     }
 
     pub(super) fn on_digests(&mut self, now: Now, from: &[u8], digests: &Digests) {
@@ -171,7 +170,7 @@ impl Replica {
             && let Some(answering) = self.checks.answering.take()
         {
             let digests = Digests { id: answering.id, sums: vec![total(&sums)] };
-            self.send_digests(&answering.member, &digests, answering.by_stream);
+            self.send_digests(&answering.member, &digests, answering.via);
             self.checks.answering = Some(Answering { sums: Some(sums), ..answering });
         }
         if let Some(theirs) = self.checks.asking.as_ref().and_then(|asking| asking.theirs)
@@ -179,7 +178,7 @@ impl Replica {
             && let Some(Asking { member, id, .. }) = self.checks.asking.take()
             && total(&sums) != theirs
         {
-            self.send_digests(&member, &Digests { id, sums }, true);
+            self.send_digests(&member, &Digests { id, sums }, Transport::Stream);
         }
     }
 }

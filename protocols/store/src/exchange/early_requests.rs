@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::{Replica, STREAM_REPLY_TIMEOUT_MS};
+use super::{Replica, STREAM_REPLY_TIMEOUT_MS, Transport};
 use crate::store::Now;
 
 /// Maximum number of requests that are kept. Beyond that, the oldest is dropped.
@@ -19,13 +19,19 @@ const EARLY_REQUESTS_MAX: usize = 16;
 pub(super) struct EarlyRequest {
     from: Box<[u8]>,
     message: Bytes,
-    is_by_stream: bool,
+    via: Transport,
     /// Time on the steady clock at which the sender stops waiting for the reply.
     expires_at: u64,
 }
 
 impl Replica {
-    pub(super) fn keep_early_request(&mut self, now: Now, from: &[u8], message: &Bytes) {
+    pub(super) fn keep_early_request(
+        &mut self,
+        now: Now,
+        from: &[u8],
+        message: &Bytes,
+        via: Transport,
+    ) {
         self.early_requests.retain(|request| *request.from != *from);
         if self.early_requests.len() == EARLY_REQUESTS_MAX {
             self.early_requests.pop_front();
@@ -33,7 +39,7 @@ impl Replica {
         self.early_requests.push_back(EarlyRequest {
             from: from.into(),
             message: message.clone(),
-            is_by_stream: self.by_stream,
+            via,
             expires_at: now.steady_ms + STREAM_REPLY_TIMEOUT_MS,
         });
     }
@@ -46,10 +52,8 @@ impl Replica {
         (due, self.early_requests) =
             awaited.partition(|request| self.peers.contains_key(&request.from));
         for request in due {
-            self.by_stream = request.is_by_stream;
             // Errors were reported when the message arrived.
-            let _ = self.receive(now, &request.message);
+            let _ = self.on_message(now, &request.message, request.via);
         }
-        self.by_stream = false;
     }
 }

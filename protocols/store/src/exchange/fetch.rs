@@ -15,15 +15,16 @@
 //! The list accounts for every delete of the first round. So one list is enough, however fast the floor rises.
 //!
 //! If a batch shows an unknown [ledger](crate::ledger), we fetch its new entries before anything else. They count as a
-//! part of the member's floor, and we adopt them together with the vector.
+//! part of the member's floor, and we [adopt them together](crate::coverage) with the vector.
 
-use super::{REPLY_TIMEOUT_MS, Replica};
+use super::{REPLY_TIMEOUT_MS, Replica, Transport};
+use crate::coverage::{Coverage, FetchedLedger};
 use crate::floor::Floor;
 use crate::ledger::Ledger;
 use crate::log::RowId;
 use crate::origin::{Dot, OriginId, OriginIndex};
 use crate::recency::OVERDUE_AFTER_MS;
-use crate::store::{Now, VALUE_LEN_MAX};
+use crate::store::{Now, Store, VALUE_LEN_MAX};
 use crate::vector::VersionVector;
 use crate::wire::{
     self, Batch, BatchRequest, CurrentWrites, HandoffRole, LedgerPage, Record, WireError,
@@ -52,32 +53,16 @@ pub(super) struct Fetch {
     pub(super) from: Box<[u8]>,
     want: BatchRequest,
     stage: Stage,
-    /// Checksum of the member's ledger, if that was unknown here.
-    ledger: Option<u64>,
-    /// The entries of that ledger that have arrived.
-    retired: VersionVector,
+    /// The entries of the member's ledger that have arrived, if that ledger was unknown here.
+    ledger: Option<FetchedLedger>,
     /// True if we lack writes of those entries, and have not requested the list of current writes since.
     lacks_retired: bool,
     /// The member's floor in the last batch that found our store empty. The deletes below that floor came before every
     /// key that we hold, so they need no list.
     floor_when_empty: Option<VersionVector>,
-    /// The result of the first round, once the fetch has begun a second round.
-    first_round: Option<FirstRound>,
-    /// The tombstones that the member had dropped before we could receive them.
-    missed: Floor,
-    /// Local writes that are missing from the member's list of current writes. They are dropped at the end of the
-    /// fetch.
-    missing: Vec<(RowId, Dot)>,
-    /// The member's version vector, as far as its list has shown it, for the origins that we know.
-    listed: VersionVector,
-    /// The list of current writes that is being compared with the store, if any.
-    list: Option<ListComparison>,
-    /// Records of the last batch that are still to be merged.
-    records: Vec<Record>,
-    /// Cover and floor from the last batch of a round, while `records` and `missing` are being processed.
-    end: Option<(Vec<(OriginIndex, u64)>, Floor)>,
-    /// True if a stream carried the last request.
-    is_by_stream: bool,
+    second_round: Option<SecondRound>,
+    /// The transport of the last request.
+    sent_via: Transport,
     /// True if another member may take over when the first request stalls.
     is_replaceable: bool,
     /// The member that takes over in that case, because it has offered missing writes in the meantime.
@@ -91,15 +76,39 @@ pub(super) struct Fetch {
     retry_at: u64,
 }
 
-/// The member's cover and ledger at the end of the first round. Together they form the member's version vector.
-///
-/// We must adopt both together. With the cover alone, our vector could include a delete but not the deleted write of a
-/// retired writer. We would then accept that write from a member that has missed the delete.
+/// The reply for which a fetch waits, or the local work that the fetch does in small steps.
 #[derive(Debug)]
-struct FirstRound {
+enum Stage {
+    /// Waits for a batch of the writes that this node lacks.
+    AwaitingBatch,
+    /// Waits for the page of the member's ledger that begins with the origin `first`.
+    AwaitingLedger { first: OriginId },
+    /// Waits for the part of the member's list of current writes that follows the write `after`.
+    AwaitingList { after: (OriginId, u64) },
+    /// Merges the records of a batch. Only the last batch of a round has an `end`.
+    Merging { records: Vec<Record>, end: Option<RoundEnd> },
+    /// Compares a part of the list with the store.
+    Comparing(ListComparison),
+    /// Drops the local writes that were missing from the list, and then ends the round.
+    Ending(RoundEnd),
+}
+
+/// The cover and the member's floor in the last batch of a round.
+#[derive(Debug)]
+struct RoundEnd {
     cover: Vec<(OriginIndex, u64)>,
-    ledger: Option<u64>,
-    retired: VersionVector,
+    floor: Floor,
+}
+
+/// State of the round that follows when the first round has missed tombstones.
+#[derive(Debug)]
+struct SecondRound {
+    /// The result of the first round, which the store may adopt once it has dropped the missing writes.
+    first: Coverage,
+    /// Local writes that are missing from the member's list of current writes.
+    missing: Vec<(RowId, Dot)>,
+    /// The member's version vector, as far as its list has shown it, for the origins that we know.
+    listed: VersionVector,
 }
 
 /// Comparison of a list of current writes with this store, a part at a time.
@@ -111,20 +120,40 @@ struct ListComparison {
     after: u64,
 }
 
+impl ListComparison {
+    /// Compares the next writes, and notes those that the list omits. Returns whether the list has ended.
+    fn compare_next(&mut self, store: &Store, missing: &mut Vec<(RowId, Dot)>) -> bool {
+        let mut room = COMPARED_MAX;
+        while room > 0
+            && let Some(run) = self.left.runs.get(self.run)
+        {
+            let held = store.logged_writes(run, self.after, room);
+            room -= held.len();
+            if let Some(&(_, Dot { number, .. })) = held.last().filter(|_| room == 0) {
+                self.after = number;
+            } else {
+                (self.run, self.after, room) = (self.run + 1, 0, room.saturating_sub(1));
+            }
+            missing.extend(store.missing_from(run, held));
+        }
+        self.run == self.left.runs.len()
+    }
+}
+
 impl Fetch {
     /// Returns whether the fetch has local work to do before it sends its next request or ends.
     pub(super) const fn is_busy(&self) -> bool {
-        self.list.is_some() || self.end.is_some() || !self.records.is_empty()
+        matches!(self.stage, Stage::Merging { .. } | Stage::Comparing(_) | Stage::Ending(_))
     }
 
     /// Returns whether the fetch holds indexes of origins, which must therefore not be freed.
     pub(super) const fn refers_to_origins(&self) -> bool {
-        self.is_busy() || self.first_round.is_some()
+        self.is_busy() || self.second_round.is_some()
     }
 
     /// Returns whether the fetch may drop local writes, or has dropped some without having raised the floor yet.
     pub(super) const fn has_missing_writes(&self) -> bool {
-        self.first_round.is_some()
+        self.second_round.is_some()
     }
 
     /// Returns whether we had a write when the present round began.
@@ -132,29 +161,15 @@ impl Fetch {
         self.want.have.get(origin).max(ledger.get(origin)) >= number
     }
 
-    /// Notes the tombstones that the member has dropped before we had them. Returns whether there may be any.
-    fn note_missed(&mut self, floor: &Floor, ledger: &Ledger) -> bool {
+    /// Returns the part of the member's floor whose tombstones we may not have had. `None` if there is no such part.
+    fn find_missed(&self, floor: &Floor, ledger: &Ledger) -> Option<Floor> {
         let writes: VersionVector = floor
             .writes
             .iter()
             .filter(|&(origin, number)| !self.had_write(origin, number, ledger))
             .collect();
-        let has_missed = self.lacks_retired || !writes.is_empty();
-        if has_missed {
-            self.missed.join(&Floor { writes, ..*floor });
-        }
-        has_missed
+        (self.lacks_retired || !writes.is_empty()).then_some(Floor { writes, ..*floor })
     }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
-    /// Fetches the member's ledger, from the given origin on.
-    Ledger(OriginId),
-    /// Fetches the member's list of current writes, starting after the given write.
-    CurrentWrites(OriginId, u64),
-    /// Fetches the writes that this node lacks.
-    Batches,
 }
 
 impl Replica {
@@ -175,7 +190,7 @@ impl Replica {
     }
 
     /// Starts to fetch the writes that a member has and this node lacks. Returns `false` if no fetch can start now.
-    pub(super) fn start_fetch(&mut self, now: Now, from: &[u8]) -> bool {
+    pub(super) fn start_fetch(&mut self, now: Now, from: &[u8], via: Transport) -> bool {
         // After a partition, the sender may not be a member here yet, so we cannot send it a request. We will request
         // its status when it becomes a member.
         let is_member = self.peers.contains_key(from);
@@ -184,7 +199,7 @@ impl Replica {
         }
         // An offer by stream does not count, because statuses in a stream may wait behind a batch. Two live members could
         // then replace each other again and again.
-        let is_abandoned = !self.by_stream && self.has_source_exited(now);
+        let is_abandoned = via == Transport::Datagram && self.has_source_exited(now);
         // A member's reply may be queued behind a long backlog of other messages, which must not hold up the writes of
         // everybody else. We switch only once, because the cause may also be our own link.
         if let Some(fetch) = self.fetch.as_mut().filter(|_| !is_abandoned) {
@@ -208,30 +223,23 @@ impl Replica {
             if origins.ledger.includes(theirs) { theirs } else { origins.ledger.checksum() };
         let out_of_order = self.store.out_of_order_sum();
         let want = BatchRequest { ledger, out_of_order, have, ..BatchRequest::default() };
-        self.fetch = Some(Fetch {
+        let fetch = Fetch {
             from: from.into(),
             want,
-            stage: Stage::Batches,
+            stage: Stage::AwaitingBatch,
             ledger: None,
-            retired: VersionVector::default(),
             lacks_retired: false,
             floor_when_empty: None,
-            first_round: None,
-            missed: Floor::default(),
-            missing: Vec::new(),
-            listed: VersionVector::default(),
-            list: None,
-            records: Vec::new(),
-            end: None,
-            is_by_stream: false,
+            second_round: None,
+            sent_via: via,
             is_replaceable: self.fetch.is_none() && !self.is_loading(),
             fallback: None,
             is_handoff: self.peers[from].role == Some(HandoffRole::Leaving),
             full_at: None,
             refused_len: 0,
             retry_at: 0,
-        });
-        self.send_next_request(now);
+        };
+        self.send_next_request(now, fetch, via);
         true
     }
 
@@ -248,30 +256,29 @@ impl Replica {
     ///
     /// The number identifies duplicate replies. Without it, one duplicate would double the requests for all later
     /// batches.
-    fn send_next_request(&mut self, now: Now) {
+    fn send_next_request(&mut self, now: Now, mut fetch: Fetch, via: Transport) {
         self.exchanges += 1;
         self.fetch_timer.on_request(now.steady_ms);
-        self.fetch.iter_mut().for_each(|fetch| fetch.want.exchange = self.exchanges);
-        self.send_request(now);
+        fetch.want.exchange = self.exchanges;
+        self.send_request(now, fetch, via);
     }
 
-    fn send_request(&mut self, now: Now) {
-        let (Some(fetch), own) = (&self.fetch, &self.store.own().name) else { return };
-        let question = match fetch.stage {
-            Stage::Ledger(first) => wire::encode_ledger_request(own, first, fetch.want.ledger),
-            Stage::CurrentWrites(origin, number) => {
-                wire::encode_current_writes_request(own, (origin, number))
+    fn send_request(&mut self, now: Now, mut fetch: Fetch, via: Transport) {
+        let own = &self.store.own().name;
+        let request = match fetch.stage {
+            Stage::AwaitingLedger { first } => {
+                wire::encode_ledger_request(own, first, fetch.want.ledger)
             }
-            Stage::Batches => wire::encode_batch_request(own, &fetch.want),
+            Stage::AwaitingList { after } => wire::encode_current_writes_request(own, after),
+            _ => wire::encode_batch_request(own, &fetch.want),
         };
-        let to = fetch.from.clone();
-        let is_by_stream = self.send(&to, question);
-        if let Some(fetch) = &mut self.fetch {
-            fetch.is_by_stream = is_by_stream;
-            let timeout_ms =
-                if is_by_stream { self.fetch_timer.stream_timeout_ms() } else { REPLY_TIMEOUT_MS };
-            fetch.retry_at = now.steady_ms + timeout_ms;
-        }
+        fetch.sent_via = self.send(&fetch.from, request, via);
+        let timeout_ms = match fetch.sent_via {
+            Transport::Datagram => REPLY_TIMEOUT_MS,
+            Transport::Stream => self.fetch_timer.stream_timeout_ms(),
+        };
+        fetch.retry_at = now.steady_ms + timeout_ms;
+        self.fetch = Some(fetch);
     }
 
     /// Returns the time at which a fetch repeats its request or turns to another member, on the steady clock.
@@ -289,50 +296,52 @@ impl Replica {
         if now.steady_ms >= self.fetch_timer.stalls_at()
             && let Some(fallback) = self.fetch.as_mut().and_then(|fetch| fetch.fallback.take())
         {
-            self.start_fetch(now, &fallback);
+            self.start_fetch(now, &fallback, Transport::Datagram);
         }
-        if self.fetch.as_ref().is_some_and(|fetch| fetch.retry_at <= now.steady_ms) {
-            self.retry_request(now);
-        }
-    }
-
-    fn retry_request(&mut self, now: Now) {
-        if self.fetch.take_if(|fetch| fetch.is_by_stream).is_some() {
-            self.fetch_timer.on_wait_ended(now.steady_ms);
-        } else {
-            self.by_stream = true;
-            self.send_request(now);
-            self.by_stream = false;
+        if let Some(fetch) = self.fetch.take_if(|fetch| fetch.retry_at <= now.steady_ms) {
+            match fetch.sent_via {
+                Transport::Datagram => self.send_request(now, fetch, Transport::Stream),
+                // A stream loses nothing, so the fetch ends here. A later status starts a new fetch.
+                Transport::Stream => self.fetch_timer.on_wait_ended(now.steady_ms),
+            }
         }
     }
 
-    pub(super) fn on_ledger_page(&mut self, now: Now, from: &[u8], page: &LedgerPage) {
-        let is_expected =
-            |fetch: &mut Fetch| *fetch.from == *from && fetch.stage == Stage::Ledger(page.first);
+    pub(super) fn on_ledger_page(
+        &mut self,
+        now: Now,
+        from: &[u8],
+        page: &LedgerPage,
+        via: Transport,
+    ) {
+        let is_expected = |fetch: &mut Fetch| {
+            *fetch.from == *from
+                && matches!(fetch.stage, Stage::AwaitingLedger { first } if first == page.first)
+        };
         let Some(mut fetch) = self.fetch.take_if(is_expected) else { return };
         // If the member's ledger has changed, the earlier pages are outdated. A later status starts a new fetch.
-        if fetch.ledger != Some(page.ledger)
-            || fetch.retired.len() + page.entries.len() > Ledger::MAX
-        {
+        let Some(theirs) = fetch.ledger.as_mut().filter(|theirs| {
+            theirs.checksum == page.ledger
+                && theirs.entries.len() + page.entries.len() <= Ledger::MAX
+        }) else {
             return;
-        }
+        };
+        theirs.entries.join(&page.entries);
         let ledger = &self.store.origins.ledger;
         fetch.lacks_retired |=
             !page.entries.iter().all(|(origin, number)| fetch.had_write(origin, number, ledger));
-        fetch.retired.join(&page.entries);
         fetch.stage = match page.entries.iter().last() {
-            _ if page.is_last => Stage::Batches,
-            Some((last, _)) if last > page.first => Stage::Ledger(last),
+            _ if page.is_last => Stage::AwaitingBatch,
+            Some((last, _)) if last > page.first => Stage::AwaitingLedger { first: last },
             _ => return,
         };
-        self.fetch = Some(fetch);
-        self.send_next_request(now);
+        self.send_next_request(now, fetch, via);
     }
 
-    pub(super) fn on_batch(&mut self, now: Now, from: &[u8], batch: Batch) {
+    pub(super) fn on_batch(&mut self, now: Now, from: &[u8], batch: Batch, via: Transport) {
         let is_expected = |fetch: &mut Fetch| {
             let is_it = *fetch.from == *from && fetch.want.exchange == batch.exchange;
-            is_it && fetch.stage == Stage::Batches && !fetch.is_busy()
+            is_it && matches!(fetch.stage, Stage::AwaitingBatch)
         };
         let Some(mut fetch) = self.fetch.take_if(is_expected) else {
             // A reply to an earlier fetch may have an outdated vector, but its records are valid.
@@ -341,43 +350,23 @@ impl Replica {
         };
         self.fetch_timer.on_wait_ended(now.steady_ms);
         (fetch.is_replaceable, fetch.fallback) = (false, None);
-        let ledger = &self.store.origins.ledger;
-        if !ledger.includes(batch.ledger) && fetch.ledger != Some(batch.ledger) {
-            fetch.ledger = Some(batch.ledger);
-            fetch.retired = VersionVector::default();
+        let checksum = batch.ledger;
+        let is_fetched = fetch.ledger.as_ref().is_some_and(|theirs| theirs.checksum == checksum);
+        if !self.store.origins.ledger.includes(checksum) && !is_fetched {
+            fetch.ledger = Some(FetchedLedger { checksum, entries: VersionVector::default() });
             // The new ledger may stand for any number of further deletes.
             fetch.floor_when_empty = None;
-            fetch.stage = Stage::Ledger(OriginId(0));
-            self.fetch = Some(fetch);
-            self.send_next_request(now);
-            return;
+            fetch.stage = Stage::AwaitingLedger { first: OriginId(0) };
+            return self.send_next_request(now, fetch, via);
         }
         if self.store.table.len() == 0 {
             fetch.floor_when_empty = Some(batch.floor.writes.clone());
         }
         fetch.want.sent = batch.sent;
-        fetch.end = batch.cover.map(|cover| (cover, batch.floor));
-        fetch.records = batch.records;
-        self.merge_records(now, fetch);
-    }
-
-    /// Merges some records of a batch, and continues with the next step when none are left.
-    fn merge_records(&mut self, now: Now, mut fetch: Fetch) {
-        let rest = fetch.records.len().saturating_sub(MERGED_MAX);
-        let records = fetch.records.split_off(rest);
-        // A full store keeps fetching, because the deletes that make room may come after the writes that need the room.
-        let refused_len = self.store.merge_records(records);
-        if refused_len > 0 {
-            fetch.refused_len += refused_len;
-            fetch.full_at = fetch.full_at.max(Some(self.store.counted_bytes()));
-        }
-        let is_over = rest == 0 && fetch.end.is_none();
+        let end = batch.cover.map(|cover| RoundEnd { cover, floor: batch.floor });
+        fetch.stage = Stage::Merging { records: batch.records, end };
         self.fetch = Some(fetch);
-        if is_over {
-            self.send_next_request(now);
-        } else if rest == 0 {
-            self.continue_fetch(now);
-        }
+        self.continue_fetch(now, via);
     }
 
     pub(super) fn on_current_writes(
@@ -385,132 +374,143 @@ impl Replica {
         now: Now,
         from: &[u8],
         left: CurrentWrites,
+        via: Transport,
     ) -> Result<(), WireError> {
-        let fetch = self.fetch.as_mut().filter(|fetch| *fetch.from == *from && !fetch.is_busy());
-        let Some((Stage::CurrentWrites(origin, number), fetch)) =
-            fetch.map(|fetch| (fetch.stage, fetch))
-        else {
-            return Ok(());
-        };
-        if !left.is_ascending_from((origin, number)) {
+        let fetch = self.fetch.as_mut().filter(|fetch| *fetch.from == *from);
+        let Some(Fetch { stage, second_round: Some(round), .. }) = fetch else { return Ok(()) };
+        let Stage::AwaitingList { after } = *stage else { return Ok(()) };
+        if !left.is_ascending_from(after) {
             // The fetch continues, because the message may be a second copy of the previous list.
             return Err(WireError::Impossible("list"));
         }
         for run in left.runs.iter().filter(|run| self.store.origins.find(run.origin).is_some()) {
-            if run.after <= fetch.listed.get(run.origin) {
-                fetch.listed.raise(run.origin, run.last);
+            if run.after <= round.listed.get(run.origin) {
+                round.listed.raise(run.origin, run.last);
             }
         }
-        fetch.list = Some(ListComparison { left, run: 0, after: 0 });
-        self.continue_fetch(now);
+        *stage = Stage::Comparing(ListComparison { left, run: 0, after: 0 });
+        self.continue_fetch(now, via);
         Ok(())
     }
 
-    /// Does a bounded amount of the fetch's local work: merging records, comparing a list, or dropping writes.
-    pub(super) fn continue_fetch(&mut self, now: Now) {
+    /// Does a bounded amount of the fetch's local work. If that completes the work, the next request goes out by `via`.
+    pub(super) fn continue_fetch(&mut self, now: Now, via: Transport) {
         let Some(mut fetch) = self.fetch.take_if(|fetch| fetch.is_busy()) else { return };
         // No request is pending.
         fetch.retry_at = u64::MAX;
-        if !fetch.records.is_empty() {
-            self.merge_records(now, fetch);
-            return;
-        }
-        if let Some(list) = &mut fetch.list {
-            let mut room = COMPARED_MAX;
-            while room > 0
-                && let Some(run) = list.left.runs.get(list.run)
-            {
-                let held = self.store.logged_writes(run, list.after, room);
-                room -= held.len();
-                if let Some(&(_, Dot { number, .. })) = held.last().filter(|_| room == 0) {
-                    list.after = number;
-                } else {
-                    (list.run, list.after, room) = (list.run + 1, 0, room.saturating_sub(1));
+        let next = match core::mem::replace(&mut fetch.stage, Stage::AwaitingBatch) {
+            Stage::Merging { mut records, end } => {
+                self.merge_some(&mut fetch, &mut records);
+                match end {
+                    _ if !records.is_empty() => Some(Stage::Merging { records, end }),
+                    Some(end) => self.end_round(now, &mut fetch, end),
+                    None => Some(Stage::AwaitingBatch),
                 }
-                fetch.missing.extend(self.store.missing_from(run, held));
             }
-            if list.run == list.left.runs.len() {
-                let next = list.left.next;
-                fetch.stage = next.map_or(Stage::Batches, |(origin, number)| {
-                    Stage::CurrentWrites(origin, number)
-                });
-                fetch.list = None;
-                self.fetch = Some(fetch);
-                self.send_next_request(now);
-                return;
-            }
-        } else if let Some((cover, floor)) = fetch.end.take() {
-            if fetch.first_round.is_none()
-                && fetch.note_missed(&floor, &self.store.origins.ledger)
-                && !fetch.floor_when_empty.as_ref().is_some_and(|then| then.covers(&floor.writes))
-            {
-                self.begin_second_round(now, fetch, cover);
-                return;
-            }
-            let rest = fetch.missing.len().saturating_sub(DROPPED_MAX);
-            self.store.drop_missing(&fetch.missing.split_off(rest), &fetch.listed, &floor);
-            if rest == 0 {
-                self.finish_fetch(now, fetch, cover, &floor);
-                return;
-            }
-            fetch.end = Some((cover, floor));
+            Stage::Comparing(mut list) => fetch.second_round.as_mut().map(|round| {
+                if list.compare_next(&self.store, &mut round.missing) {
+                    list.left
+                        .next
+                        .map_or(Stage::AwaitingBatch, |after| Stage::AwaitingList { after })
+                } else {
+                    Stage::Comparing(list)
+                }
+            }),
+            Stage::Ending(end) => self.end_round(now, &mut fetch, end),
+            awaiting => Some(awaiting),
+        };
+        let Some(next) = next else { return };
+        fetch.stage = next;
+        if fetch.is_busy() {
+            self.fetch = Some(fetch);
+        } else {
+            self.send_next_request(now, fetch, via);
         }
-        self.fetch = Some(fetch);
     }
 
-    fn begin_second_round(&mut self, now: Now, mut fetch: Fetch, cover: Vec<(OriginIndex, u64)>) {
+    /// Merges a limited number of records, and removes them from `records`.
+    fn merge_some(&mut self, fetch: &mut Fetch, records: &mut Vec<Record>) {
+        let rest = records.len().saturating_sub(MERGED_MAX);
+        // A full store keeps fetching, because the deletes that make room may come after the writes that need the room.
+        let refused_len = self.store.merge_records(records.split_off(rest));
+        if refused_len > 0 {
+            fetch.refused_len += refused_len;
+            fetch.full_at = fetch.full_at.max(Some(self.store.counted_bytes()));
+        }
+    }
+
+    /// Does a step of the work after the last batch of a round. Returns the next stage, or `None` if the fetch is over.
+    fn end_round(&mut self, now: Now, fetch: &mut Fetch, end: RoundEnd) -> Option<Stage> {
+        if let Some(round) = &mut fetch.second_round {
+            let rest = round.missing.len().saturating_sub(DROPPED_MAX);
+            self.store.drop_missing(&round.missing.split_off(rest), &round.listed, &end.floor);
+            if rest > 0 {
+                return Some(Stage::Ending(end));
+            }
+        }
+        let missed = fetch.find_missed(&end.floor, &self.store.origins.ledger);
+        let has_missed = missed.is_some();
+        let mut coverage = Coverage {
+            cover: end.cover,
+            ledger: fetch.ledger.clone(),
+            floor: missed.unwrap_or_default(),
+        };
+        if let Some(SecondRound { mut first, .. }) = fetch.second_round.take() {
+            first.floor.join(&coverage.floor);
+            first.floor.expired_until_ms = end.floor.expired_until_ms;
+            // If the member has even dropped tombstones of the second round, the list may not account for them. We
+            // then adopt only the first round, and the next fetch deals with the rest.
+            if has_missed {
+                fetch.is_handoff = false;
+            } else {
+                first.cover.extend(coverage.cover);
+                first.ledger = coverage.ledger;
+            }
+            coverage = first;
+        } else if has_missed
+            && !fetch.floor_when_empty.as_ref().is_some_and(|then| then.covers(&end.floor.writes))
+        {
+            return Some(self.begin_second_round(fetch, coverage));
+        }
+        self.finish_fetch(now, fetch, &coverage);
+        None
+    }
+
+    fn begin_second_round(&self, fetch: &mut Fetch, first: Coverage) -> Stage {
         // The member takes the vector in a request as an acknowledgement, so it must not include a skipped write.
         if fetch.full_at.is_none() {
-            for &(writer, number) in &cover {
+            for &(writer, number) in &first.cover {
                 fetch.want.have.raise(self.store.origins.get(writer).id, number);
             }
         }
         fetch.want.sent = VersionVector::default();
-        fetch.first_round =
-            Some(FirstRound { cover, ledger: fetch.ledger, retired: fetch.retired.clone() });
+        fetch.second_round =
+            Some(SecondRound { first, missing: Vec::new(), listed: VersionVector::default() });
         fetch.lacks_retired = false;
-        fetch.stage = Stage::CurrentWrites(OriginId(0), 0);
-        self.fetch = Some(fetch);
-        self.send_next_request(now);
+        Stage::AwaitingList { after: (OriginId(0), 0) }
     }
 
-    /// Adopts the member's vector and ledger, as far as the fetch has brought their writes.
-    fn finish_fetch(
-        &mut self,
-        now: Now,
-        mut fetch: Fetch,
-        mut cover: Vec<(OriginIndex, u64)>,
-        floor: &Floor,
-    ) {
+    /// Adopts the result of a fetch, unless the store had no room for a write or has none for the ledger.
+    fn finish_fetch(&mut self, now: Now, fetch: &Fetch, coverage: &Coverage) {
         if let Some(full_at) = fetch.full_at {
-            self.pause_fetching(now, full_at, fetch.refused_len);
-            return;
+            return self.pause_fetching(now, full_at, fetch.refused_len);
         }
-        if let Some(first) = fetch.first_round.take() {
-            // If the member has even dropped tombstones of the second round, the list may not account for them. We
-            // then adopt only the first round, and the next fetch deals with the rest.
-            if fetch.note_missed(floor, &self.store.origins.ledger) {
-                (fetch.ledger, fetch.retired) = (first.ledger, first.retired);
-                fetch.is_handoff = false;
-                cover.clear();
+        // A fetch without a cover has brought only writes beyond gaps, which no vector shows.
+        if !coverage.cover.is_empty() {
+            if !self.store.adopt(coverage) {
+                // Deleting keys makes no room in the ledger, so no size of the store ends this pause early.
+                return self.pause_fetching(now, 0, 0);
             }
-            cover.extend(first.cover);
-            fetch.missed.expired_until_ms = floor.expired_until_ms;
-        }
-        self.store.complete(&cover, &fetch.missed);
-        if let Some(ledger) = fetch.ledger
-            && !cover.is_empty()
-            && self.store.retire(&fetch.retired)
-        {
-            self.store.origins.ledger.note_included(ledger);
-            self.on_ledger_adopted();
+            if coverage.ledger.is_some() {
+                self.on_ledger_adopted();
+            }
         }
         self.fetch_timer.on_caught_up();
         self.forget_source(&fetch.from);
         if let Some(peer) = self.peers.get_mut(&fetch.from) {
             peer.is_inherited |= fetch.is_handoff;
         }
-        for &(writer, _) in &cover {
+        for &(writer, _) in &coverage.cover {
             self.store.origins.get_mut(writer).recency.on_fetched();
             // Other members may also lack these writes, or may have newer ones, so we exchange statuses sooner.
             self.busy_until = now.steady_ms + BUSY_AFTER_FETCH_MS;

@@ -4,9 +4,9 @@
 //! page, and merges them by their timestamps. A key that only one member has is copied to the other member, because
 //! absence alone must never delete a key. All messages of a repair travel over streams.
 
-use super::Replica;
 use super::fetch::Fetch;
 use super::pace::TIMEOUT_MAX_MS;
+use super::{Replica, Transport};
 use crate::store::Now;
 use crate::wire::{self, BucketSet, RepairPage, RepairRequest};
 
@@ -63,7 +63,7 @@ impl Replica {
         repair.deadline = now.steady_ms + TIMEOUT_MAX_MS;
         let to = repair.from.clone();
         let message = wire::encode_repair_request(&self.store.own().name, &repair.request);
-        self.send_by(&to, message, true);
+        self.send(&to, message, Transport::Stream);
     }
 
     pub(super) fn on_repair_request(&mut self, now: Now, from: &[u8], request: RepairRequest) {
@@ -74,7 +74,7 @@ impl Replica {
         let (records, next_row) = self.store.repair_page(is_wanted, request.first_row, PAGE_LEN);
         let page =
             wire::encode_repair_page(request.first_row, &records, next_row, &self.store.origins);
-        self.send_by(from, page, true);
+        self.send(from, page, Transport::Stream);
         if request.is_mutual {
             self.start_repair(
                 now,

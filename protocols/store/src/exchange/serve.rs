@@ -7,8 +7,8 @@
 
 use bytes::Bytes;
 
-use super::Replica;
 use super::pace::{ReplySizer, STREAM_REPLY_TIMEOUT_MS, TIMEOUT_MAX_MS};
+use super::{Replica, Transport};
 use crate::store::Now;
 use crate::wire::{self, BatchRequest, FetchRequest};
 
@@ -21,14 +21,20 @@ pub(super) struct StreamedReply {
 }
 
 impl Replica {
-    pub(super) fn on_fetch_request(&mut self, now: Now, from: &[u8], request: FetchRequest) {
+    pub(super) fn on_fetch_request(
+        &mut self,
+        now: Now,
+        from: &[u8],
+        request: FetchRequest,
+        via: Transport,
+    ) {
         if let FetchRequest::Batch(want) = &request {
             self.note_vector(from, &want.have, want.ledger);
         }
         let streamed = self.peers.get_mut(from).and_then(|peer| peer.streamed_reply.take());
         let is_repeated = streamed
             .is_some_and(|reply| reply.request == request && now.steady_ms < reply.expires_at);
-        if is_repeated && self.by_stream {
+        if is_repeated && via == Transport::Stream {
             return;
         }
         let known = self.peers.get(from).map(|peer| peer.reply_sizer);
@@ -39,8 +45,8 @@ impl Replica {
         if let Some(peer) = self.peers.get_mut(from) {
             peer.reply_sizer = sizer;
         }
-        if self.send(from, reply)
-            && !self.by_stream
+        if self.send(from, reply, via) == Transport::Stream
+            && via == Transport::Datagram
             && let Some(peer) = self.peers.get_mut(from)
         {
             let expires_at = now.steady_ms + STREAM_REPLY_TIMEOUT_MS;

@@ -19,7 +19,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 
-use super::Replica;
+use super::{Replica, Transport};
 use crate::origin::{OriginId, OriginState, Origins};
 use crate::store::Now;
 use crate::vector::VersionVector;
@@ -136,7 +136,13 @@ impl Replica {
     }
 
     /// Sends a summary that requests a reply. Returns its length in bytes.
-    pub(super) fn send_summary(&mut self, now: Now, to: &[u8], kind: SummaryKind) -> usize {
+    pub(super) fn send_summary(
+        &mut self,
+        now: Now,
+        to: &[u8],
+        kind: SummaryKind,
+        via: Transport,
+    ) -> usize {
         let vector = self.store.origins.short_vector();
         let listed = match kind {
             SummaryKind::Complete => vector.iter().map(|(origin, _)| origin).collect(),
@@ -155,10 +161,10 @@ impl Replica {
         sent.push_back((checksum, vector));
         let summary = self.summary(now, kind, checksum, &listed);
         let message = wire::encode_summary(&self.store.own().name, &summary);
-        self.send_request_for_status(now, to, message)
+        self.send_request_for_status(now, to, message, via)
     }
 
-    pub(super) fn on_summary(&mut self, now: Now, from: &[u8], summary: &Summary) {
+    pub(super) fn on_summary(&mut self, now: Now, from: &[u8], summary: &Summary, via: Transport) {
         let Some(peer) = self.peers.get_mut(from) else { return };
         peer.ledger = summary.ledger;
         peer.on_status(now, summary.wall_ms, matches!(summary.kind, SummaryKind::Reply { .. }));
@@ -183,15 +189,15 @@ impl Replica {
             None => self.note_source(from, &listed),
         }
         let is_lacking = self.is_lacking(now, summary) || self.has_unknown_ledger(from);
-        let is_fetch_started = is_lacking && self.start_fetch(now, from);
+        let is_fetch_started = is_lacking && self.start_fetch(now, from, via);
         self.note_unbroadcast(now, &summary.entries, is_fetch_started);
         if whole.as_ref() == Some(&own) && summary.ledger == self.store.origins.ledger.checksum() {
-            self.on_equal_vectors(now, from);
+            self.on_equal_vectors(now, from, via);
         }
         if !matches!(summary.kind, SummaryKind::Reply { .. }) {
-            self.reply_to_summary(now, from, summary, &own, whole.as_ref());
+            self.reply_to_summary(now, from, summary, &own, whole.as_ref(), via);
         } else if has_base && whole.is_none() && self.fetch.is_none() {
-            self.send_complete_summary(now, from);
+            self.send_complete_summary(now, from, via);
         }
     }
 
@@ -233,6 +239,7 @@ impl Replica {
         request: &Summary,
         own: &VersionVector,
         theirs: Option<&VersionVector>,
+        via: Transport,
     ) {
         let mut compared: BTreeMap<OriginId, Option<u64>> = match theirs {
             Some(theirs) => own.iter().map(|(id, _)| (id, Some(theirs.get(id)))).collect(),
@@ -243,15 +250,15 @@ impl Replica {
         let listed: Vec<OriginId> = compared.into_keys().collect();
         let kind = SummaryKind::Reply { request: request.checksum };
         let reply = self.summary(now, kind, own.checksum(), &listed);
-        self.send(to, wire::encode_summary(&self.store.own().name, &reply));
+        self.send(to, wire::encode_summary(&self.store.own().name, &reply), via);
     }
 
     /// Sends a complete summary if the rate limit allows it.
     ///
     /// The limit is needed because a member whose store is full never catches up, and so keeps triggering this summary.
-    fn send_complete_summary(&mut self, now: Now, to: &[u8]) {
+    fn send_complete_summary(&mut self, now: Now, to: &[u8], via: Transport) {
         if now.steady_ms >= self.summaries.complete_at {
-            let len = self.send_summary(now, to, SummaryKind::Complete);
+            let len = self.send_summary(now, to, SummaryKind::Complete, via);
             self.summaries.complete_at = now.steady_ms + super::pause_after_ms(len);
         }
     }
