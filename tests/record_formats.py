@@ -2,7 +2,7 @@
 """Lets a released program write the files for the tests of old formats, and copies them into the repository.
 
 Run this once after each release, with `.ci/run record-formats`. The tests that read the files are in
-server/node/src/disk.rs, server/node/src/services/saved.rs and server/cell/src/disk/formats.rs.
+server/node/src/disk/tests.rs, server/node/src/services/saved.rs and server/cell/src/disk/formats.rs.
 """
 
 import json

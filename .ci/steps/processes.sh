@@ -177,6 +177,7 @@ step_upgrade() {
     needs history released-program
     needs_program
     check tests/upgrade.py "$RELEASED_KV" "$KV" --untimed
+    check tests/expiry_upgrade.py "$KV" --from "$RELEASED_KV"
     check tests/encrypted_upgrade.py "$KV" one-cell --from "$RELEASED_KV"
     check tests/rolling.py "$KV" --times "$(rolling_runs)" --from "$RELEASED_KV"
     check tests/deploys.py "$KV" replace --nodes "$(deployed_nodes)" --untimed --from "$RELEASED_KV"

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use self::report::Report;
 use crate::client::{NodeClient, RequestError};
-use crate::members::MembersFormat;
+use crate::members::{MembersFormat, format_duration};
 
 /// A fault and its fix.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,6 +87,9 @@ fn print_text(
         if let Some(route) = report.evidence.broadcast_route().filter(|&route| route != "relays") {
             writeln!(out, "route of broadcasts: {}", escape(route))?;
         }
+        if let Some((count, seconds)) = report.evidence.self_checks().filter(|_| view.live > 1) {
+            writeln!(out, "store: {}", describe_self_checks(count, seconds))?;
+        }
         if let Some(cell) = &report.evidence.cell {
             writeln!(out, "cell: {}", escape(&cell.summary()))?;
         }
@@ -105,16 +108,28 @@ fn print_text(
     Ok(())
 }
 
+/// Says when the store was last compared. A long time is no fault, because a busy cluster may never be quiet enough.
+fn describe_self_checks(count: u64, seconds: u64) -> String {
+    let time = format_duration(seconds.saturating_mul(1_000));
+    if count == 0 {
+        format!("not compared with another copy since the start {time} ago")
+    } else {
+        format!("last compared with another copy {time} ago")
+    }
+}
+
 fn to_json(report: Option<&Report>, findings: &[Finding], notes: &[String]) -> Value {
     let view = report.map(|report| &report.evidence.view);
     let is_healthy = findings.is_empty();
     let findings = findings.iter().map(|Finding { what, fix }| json!({ "what": what, "fix": fix }));
+    let self_checks = report.and_then(|report| report.evidence.self_checks());
     json!({
         "healthy": is_healthy,
         "kind": report.map(Report::kind),
         "name": view.map(|view| &view.node),
         "live": view.map(|view| view.live),
         "route": report.and_then(|report| report.evidence.broadcast_route()),
+        "self_checks": self_checks.map(|(count, seconds)| json!({ "count": count, "uncompared_seconds": seconds })),
         "cell": report.and_then(|report| report.evidence.cell.as_ref()).map(CellReport::to_json),
         "findings": findings.collect::<Value>(),
         "notes": notes,

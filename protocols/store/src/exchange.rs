@@ -116,6 +116,8 @@ struct Peer {
     ack_requests: AckRequests,
     /// Role in the member's last full status. `None` until such a status arrives.
     role: Option<HandoffRole>,
+    /// True if the member runs release 0.1.6, which understands stripped values only in part.
+    needs_expired_values: bool,
     /// True if a fetch has brought all writes of the member since the member announced that it is leaving.
     is_inherited: bool,
     reply_sizer: ReplySizer,
@@ -306,6 +308,7 @@ impl Replica {
         let wrong_by =
             self.clock_behind_ms().filter(|behind| behind.unsigned_abs() > CLOCK_TOLERANCE_MS);
         self.store.correct_clock(wrong_by.unwrap_or(0));
+        self.note_slowest_clock(now);
         self.store.pass_time(now);
         self.store.do_background_work();
         self.departed.retain(|_, (_, since)| now.steady_ms < *since + DEPARTED_TIMEOUT_MS);
@@ -315,8 +318,11 @@ impl Replica {
             self.store.delete_ephemeral();
         }
         self.is_busy = self.store.collect();
+        if !self.recent_peers().any(|peer| peer.needs_expired_values) {
+            self.is_busy |= self.store.strip_expired_values();
+        }
         self.expire_transfers(now);
-        self.continue_checks();
+        self.continue_checks(now);
         self.check_repair_deadline(now);
         self.resume_fetching_if_room();
         self.continue_fetch(now, Transport::Datagram);
@@ -411,6 +417,7 @@ impl Replica {
             wants_reply: false,
             is_reply: false,
             role: self.own_role(),
+            needs_expired_values: false,
             wall_ms: now.wall_ms,
             out_of_order,
             vector,
@@ -539,9 +546,19 @@ impl Replica {
 
     /// Returns the milliseconds by which each reported wall clock is ahead of ours.
     fn clocks(&self) -> impl Iterator<Item = i64> {
-        let departed = self.departed.values().map(|(peer, _)| peer);
-        let peers = self.peers.values().chain(departed).filter(|peer| peer.has_clock);
-        peers.map(|peer| peer.ahead_ms)
+        self.recent_peers().filter(|peer| peer.has_clock).map(|peer| peer.ahead_ms)
+    }
+
+    /// Returns the members, and those that have departed lately.
+    fn recent_peers(&self) -> impl Iterator<Item = &Peer> {
+        self.peers.values().chain(self.departed.values().map(|(peer, _)| peer))
+    }
+
+    /// Tells the store the slowest clock of any member, in a form that stays valid if our own wall clock jumps.
+    fn note_slowest_clock(&mut self, now: Now) {
+        let own_ms = now.wall_ms.wrapping_sub(now.steady_ms).cast_signed();
+        let slowest_ms = self.clocks().min().map(|ahead_ms| own_ms.saturating_add(ahead_ms));
+        self.store.collector.slowest_clock_offset_ms = slowest_ms.unwrap_or(i64::MAX);
     }
 
     // ── Messages ────────────────────────────────────────────────────────────────────────────────
@@ -655,6 +672,8 @@ impl Replica {
             peer.role = Some(have.role);
             peer.is_inherited &= have.role == HandoffRole::Leaving;
             peer.ledger = have.ledger;
+            peer.needs_expired_values = have.needs_expired_values;
+            self.note_slowest_clock(now);
             self.note_heir(from, have);
             // A request may omit the vector, so an empty vector in a request does not mean that the sender's store is
             // empty.

@@ -41,7 +41,7 @@ pub(crate) struct LastSet {
     pub(crate) end: Expiry,
     /// True if the key is deleted when the writer leaves the cluster.
     pub(crate) is_ephemeral: bool,
-    /// The value. `None` once no reader can see it any more.
+    /// The value. `None` if it was deleted, or if it has expired and was *stripped*. Only a stripped value has no delete.
     pub(crate) bytes: Option<Bytes>,
 }
 
@@ -50,6 +50,17 @@ pub(crate) struct LastSet {
 pub(crate) struct LastDelete {
     pub(crate) stamp: Stamp,
     pub(crate) number: u64,
+}
+
+/// The reason for a delete that spares concurrent writes.
+///
+/// Such a delete leaves an empty slot of its writer. That slot records the reason in its two sums, which cancel each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DeleteCause {
+    /// A client has removed an element, or a full store has evicted a key that is not an element.
+    Ordinary = 0,
+    /// A full store has evicted an element together with its collection.
+    EvictedElement = 1,
 }
 
 /// Increments by one writer (a PN-counter entry).
@@ -109,7 +120,7 @@ impl LastSet {
 }
 
 impl Expiry {
-    const fn is_past(&self, clock_ms: u64) -> bool {
+    pub(crate) const fn is_past(&self, clock_ms: u64) -> bool {
         self.expires != 0 && self.expires <= clock_ms
     }
 
@@ -149,10 +160,20 @@ impl CounterSlot {
         hash_numbers([id, self.number, self.deleted_number, self.end.expires])
     }
 
-    /// Returns whether the slot's last write is also the delete that emptied the slot. This is never the case for a
-    /// write without a sequence number.
-    pub(crate) fn is_deleted_by_itself(&self) -> bool {
-        self.number > 0 && self.deleted_by == Dot { writer: self.since.writer, number: self.number }
+    /// Returns the reason for the slot's last write, if that write is also the delete that emptied the slot. This is never
+    /// the case for a write without a sequence number.
+    pub(crate) fn delete_cause(&self) -> Option<DeleteCause> {
+        let is_deleted_by_itself = self.number > 0
+            && self.deleted_by == Dot { writer: self.since.writer, number: self.number };
+        let cause = if self.sum == 0 { DeleteCause::Ordinary } else { DeleteCause::EvictedElement };
+        is_deleted_by_itself.then_some(cause)
+    }
+
+    /// Returns the dots of the last increment, of the delete and of the expiry. An absent write has the number 0.
+    pub(crate) fn dots(&self) -> impl Iterator<Item = Dot> {
+        let of = |stamp: Stamp, number| Dot { writer: stamp.writer, number };
+        [of(self.since, self.number), self.deleted_by, of(self.end.stamp, self.end.number)]
+            .into_iter()
     }
 
     /// Creates a slot that holds the sum of a writer's increments with numbers in `deleted_number + 1..=number`.
@@ -216,7 +237,13 @@ impl Item {
         match (&mut self.set, other.set) {
             (Some(ours), Some(theirs)) => match compare_sets(ours, &theirs, origins) {
                 Ordering::Less => *ours = theirs,
-                Ordering::Equal => ours.end.join(theirs.end, origins),
+                Ordering::Equal => {
+                    ours.end.join(theirs.end, origins);
+                    // A stripped value loses to the same write with bytes. If our bytes were deleted, `tidy` drops them again.
+                    if ours.bytes.is_none() {
+                        (ours.bytes, ours.is_ephemeral) = (theirs.bytes, theirs.is_ephemeral);
+                    }
+                }
                 Ordering::Greater => {}
             },
             (ours @ None, theirs) => *ours = theirs,
@@ -308,12 +335,18 @@ impl Item {
     /// Builds the item that results from [`delete_known`](Self::delete_known) if no other writer has a slot.
     ///
     /// `value` is the stamp and sequence number of the deleted value, if there was one.
-    pub(crate) fn deleted_known(stamp: Stamp, number: u64, value: Option<(Stamp, u64)>) -> Self {
+    pub(crate) fn deleted_known(
+        stamp: Stamp,
+        number: u64,
+        value: Option<(Stamp, u64)>,
+        cause: DeleteCause,
+    ) -> Self {
         let by = Dot { writer: stamp.writer, number };
         let slot = CounterSlot {
             deleted_number: number,
+            deleted_sum: cause as i64,
             deleted_by: by,
-            ..CounterSlot::new(stamp, number, 0, 0)
+            ..CounterSlot::new(stamp, number, cause as i64, 0)
         };
         let set = value.map(LastSet::deleted);
         let del = value.map(|(stamp, _)| LastDelete { stamp, number: 0 });
@@ -324,11 +357,17 @@ impl Item {
     ///
     /// The delete takes the stamp of the known value. So a newer value from another node survives when it arrives, even
     /// if it was set before this call.
-    pub(crate) fn delete_known(&mut self, stamp: Stamp, number: u64, origins: &Origins) {
+    pub(crate) fn delete_known(
+        &mut self,
+        stamp: Stamp,
+        number: u64,
+        cause: DeleteCause,
+        origins: &Origins,
+    ) {
         let by = Dot { writer: stamp.writer, number };
         // Record this write in our own slot, which no other node's delete can replace. Anti-entropy only transfers a
         // write while some part carries its dot.
-        self.begin(stamp, number, 0, 0);
+        self.begin(stamp, number, cause as i64, 0);
         for slot in &mut self.slots {
             (slot.deleted_number, slot.deleted_sum, slot.deleted_by) = (slot.number, slot.sum, by);
         }
@@ -340,9 +379,10 @@ impl Item {
 
     /// Sets the expiry of all parts that are visible at `clock_ms`. An expiry of 0 means never.
     pub(crate) fn end(&mut self, clock_ms: u64, stamp: Stamp, number: u64, expires: u64) {
+        let has_base = self.base(clock_ms).is_some();
         let slots = self.slots.iter_mut().filter(|slot| slot.is_live(clock_ms));
         let ends = slots.map(|slot| &mut slot.end);
-        let set = self.set.as_mut().filter(|set| self.del.is_none() && !set.end.is_past(clock_ms));
+        let set = self.set.as_mut().filter(|_| has_base);
         for end in ends.chain(set.map(|set| &mut set.end)) {
             *end = Expiry { expires, stamp, number };
         }
@@ -357,9 +397,11 @@ impl Item {
         parts.any(|(since, end)| since.at < at && end.stamp.at < at && end.expires != expires)
     }
 
-    /// The value that was set, unless deleted or expired.
+    /// The value that was set, unless deleted, stripped or expired.
     fn base(&self, clock_ms: u64) -> Option<&LastSet> {
-        self.set.as_ref().filter(|set| self.del.is_none() && !set.end.is_past(clock_ms))
+        self.set
+            .as_ref()
+            .filter(|set| self.del.is_none() && set.bytes.is_some() && !set.end.is_past(clock_ms))
     }
 
     fn live_slots(&self, clock_ms: u64) -> impl Iterator<Item = &CounterSlot> {
@@ -400,8 +442,45 @@ impl Item {
 
     /// Returns the expiry times of the parts. At these times the visible value may change without a write.
     pub(crate) fn expiries(&self) -> impl Iterator<Item = u64> {
-        let set = self.set.iter().map(|set| set.end.expires);
-        set.chain(self.slots.iter().map(|slot| slot.end.expires)).filter(|&expires| expires != 0)
+        self.pending_expiries().map(|end| end.expires)
+    }
+
+    /// Returns the expiries of the parts that a reader could see at some time.
+    fn pending_expiries(&self) -> impl Iterator<Item = &Expiry> {
+        let set = self.base(0).map(|set| &set.end);
+        set.into_iter()
+            .chain(self.live_slots(0).map(|slot| &slot.end))
+            .filter(|end| end.expires != 0)
+    }
+
+    /// Returns the longest TTL of any part in milliseconds, which is 0 if no part expires.
+    ///
+    /// A TTL counts from the write that set the expiry. That write's timestamp follows the clock that is furthest ahead,
+    /// so the TTL counts from `clock_ms` if that is earlier. Returns `None` if an expiry precedes both times, because a
+    /// clock is then probably wrong.
+    pub(crate) fn longest_ttl_ms(&self, clock_ms: u64) -> Option<u64> {
+        self.pending_expiries().try_fold(0, |longest, end| {
+            Some(end.expires.checked_sub(end.stamp.at.ms().min(clock_ms))?.max(longest))
+        })
+    }
+
+    /// Returns whether the item holds the bytes of a value that has expired at this time.
+    pub(crate) fn has_expired_bytes(&self, clock_ms: u64) -> bool {
+        self.base(0).is_some_and(|set| set.end.is_past(clock_ms))
+    }
+
+    /// Drops the bytes of the value if the value has expired at this time. Returns whether the item has changed.
+    pub(crate) fn strip(&mut self, clock_ms: u64) -> bool {
+        let has_expired = self.has_expired_bytes(clock_ms);
+        if let Some(set) = self.set.as_mut().filter(|_| has_expired) {
+            (set.bytes, set.is_ephemeral) = (None, false);
+        }
+        has_expired
+    }
+
+    /// Returns the value's stamp and expiry if the value has been stripped.
+    pub(crate) fn stripped(&self) -> Option<&LastSet> {
+        self.set.as_ref().filter(|set| set.bytes.is_none() && self.del.is_none())
     }
 
     /// The value that readers see at a time.
@@ -482,10 +561,7 @@ impl Item {
     pub(crate) fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
         let of = |stamp: Stamp, number| Dot { writer: stamp.writer, number };
         let of_end = move |end: Expiry| of(end.stamp, end.number);
-        let added = self
-            .slots
-            .iter()
-            .flat_map(move |slot| [of(slot.since, slot.number), slot.deleted_by, of_end(slot.end)]);
+        let added = self.slots.iter().flat_map(CounterSlot::dots);
         let set = self.set.iter().flat_map(move |set| [of(set.stamp, set.number), of_end(set.end)]);
         let del = self.del.map(|del| of(del.stamp, del.number));
         set.chain(del).chain(added).filter(|dot| dot.number > 0)

@@ -27,7 +27,7 @@
 //! | `out_of_order` | checksum of the writes that arrived ahead of missing ones |
 //! | [`Element`] | elements of collections |
 //! | `item` | the state of a key as a CRDT |
-//! | `table`, `index`, `segments` | storage of items, and lookup by key |
+//! | `table`, `row`, `index`, `segments` | storage of items, and lookup by key |
 //! | `log` | lookup of items by the number of a write |
 //! | `schedule` | lookup of items by expiry time |
 //! | `digest` | a hash of all visible values |
@@ -38,6 +38,8 @@
 //! | `store::overflow` | detects that the store is too full for the writes of other nodes |
 //! | `store::bookkeeping` | updates counts and indexes when an item changes |
 //! | `store::collect`, `floor` | garbage collection of tombstones |
+//! | `store::expired_parts` | frees expired values, and the expired shares of counters |
+//! | `running_time` | the clock that measures ages across restarts |
 //! | `current_writes` | finds deleted keys whose tombstones are gone |
 //! | `store::ephemeral` | keys that are deleted when their writer leaves |
 //! | `store::elements`, `store::bulk` | writes to single elements, and to all elements of a collection |
@@ -75,7 +77,9 @@ pub mod plain;
 mod ranked;
 mod received;
 mod recency;
+mod row;
 mod row_set;
+mod running_time;
 pub mod saved;
 mod schedule;
 mod segments;

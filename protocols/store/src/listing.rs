@@ -10,7 +10,7 @@ use crate::store::Store;
 use crate::vector::VersionVector;
 
 /// Minimum number of items that a scan examines before it returns fewer keys than requested.
-const SCANNED_MIN: u32 = 10_000;
+const SCANNED_MIN: usize = 10_000;
 
 /// Number of pages that the first window of a listing holds.
 const FIRST_WINDOW_PAGES: usize = 16;
@@ -24,7 +24,7 @@ const WINDOW_GROWTH: usize = 8;
 /// a larger window. After a few such requests the window holds all keys, and no request reads the whole table again.
 #[derive(Clone, Debug, Default)]
 pub struct Listing {
-    /// All keys from `start` up to `end`. Deleted keys stay for a while.
+    /// All keys from `start` up to `end`. A deleted key stays until a page passes it.
     keys: BTreeSet<Box<[u8]>>,
     /// Lowest key that the window covers.
     start: Box<[u8]>,
@@ -34,13 +34,15 @@ pub struct Listing {
     capacity: usize,
     /// Version vector up to which the window has all its keys.
     listed: VersionVector,
+    /// The store's count of revived rows when the window took them in. `None` while the window has not been filled.
+    revivals: Option<u64>,
 }
 
 impl Listing {
     /// Returns the first `limit` keys that begin with `prefix` and come after `after`. The first page reads all keys of
     /// the store. A later page in the same window reads only the keys that were written since the previous page.
     pub fn page(&mut self, store: &Store, prefix: &[u8], after: &[u8], limit: usize) -> Vec<Bytes> {
-        if self.keys.len() / 2 > store.table.len() {
+        if self.keys.len() / 2 > store.live.all.len() {
             *self = Self::default();
         }
         let first = prefix.max(after);
@@ -53,7 +55,7 @@ impl Listing {
             }
             let grown = self.capacity.saturating_mul(WINDOW_GROWTH);
             let capacity = grown.max(limit.max(1).saturating_mul(FIRST_WINDOW_PAGES));
-            let start = if capacity >= store.table.len() { &[] } else { first };
+            let start = if capacity >= store.live.all.len() { &[] } else { first };
             *self = Self { start: start.into(), capacity, ..Self::default() };
         }
     }
@@ -61,8 +63,8 @@ impl Listing {
     /// Takes in the writes since the last page, so that the next page need not. Call this regularly between pages:
     /// otherwise a page that follows a bulk load reads all of that load at once.
     pub fn refresh(&mut self, store: &Store) {
-        // Writes of plain entries can only be found by reading the whole table, which is left to the next page.
-        if self.capacity > 0 && !store.has_plain {
+        // Reading all keys is left to the next page.
+        if self.capacity > 0 && !store.has_unlogged_keys() {
             self.add_new_keys(store);
         }
     }
@@ -70,8 +72,9 @@ impl Listing {
     /// Adds the keys that were written since the last call. Beyond the capacity, the highest keys leave the window.
     fn add_new_keys(&mut self, store: &Store) {
         let listed = core::mem::replace(&mut self.listed, store.origins.held_vector());
-        let new_keys = store.keys_beyond(&listed).filter(|key| **key >= *self.start);
-        if self.keys.is_empty() && self.capacity >= store.table.len() {
+        let revivals = self.revivals.replace(store.live.revivals);
+        let new_keys = store.keys_beyond(&listed, revivals).filter(|key| **key >= *self.start);
+        if revivals.is_none() && self.capacity >= store.live.all.len() {
             // Sorting all keys at once is faster than inserting them one by one.
             self.keys = new_keys.map(Box::from).collect();
             return;
@@ -88,7 +91,7 @@ impl Listing {
 
     /// Returns a page that begins in the window, or `None` if the page may continue beyond the window.
     fn read_page(
-        &self,
+        &mut self,
         store: &Store,
         prefix: &[u8],
         after: &[u8],
@@ -96,8 +99,19 @@ impl Listing {
     ) -> Option<Vec<Bytes>> {
         let first = if after < prefix { Included(prefix) } else { Excluded(after) };
         let keys = self.keys.range::<[u8], _>((first, Unbounded));
-        let keys = keys.take_while(|key| key.starts_with(prefix)).filter(|key| store.has(key));
-        let page: Vec<_> = keys.take(limit).map(|key| Bytes::copy_from_slice(key)).collect();
+        let (mut page, mut gone) = (Vec::new(), Vec::new());
+        for key in keys.take_while(|key| key.starts_with(prefix)) {
+            match store.table.find(key) {
+                _ if page.len() == limit => break,
+                Some(row) if store.is_live(row) => page.push(Bytes::copy_from_slice(key)),
+                // Until the totals have noticed an expiry, they would not report a revival either.
+                Some(row) if store.live.all.contains(row) => {}
+                _ => gone.push(key.clone()),
+            }
+        }
+        for key in gone {
+            self.keys.remove(&key);
+        }
         let covers_prefix =
             self.end.as_deref().is_none_or(|end| end > prefix && !end.starts_with(prefix));
         (page.len() == limit || covers_prefix).then_some(page)
@@ -107,41 +121,71 @@ impl Listing {
 impl Store {
     /// Scans the table from the cursor `from`. Returns up to `count` keys and the next cursor, or `None` at the end.
     ///
-    /// Collections are not included. A page may be short or empty if the scan passes many elements or tombstones. A
+    /// Collections are not included. A page may be short or empty if the scan passes many elements. A
     /// scan that starts at cursor 0 finds every key that exists during the whole scan.
     #[must_use]
     pub fn scan(&self, from: u32, count: usize) -> (Vec<Bytes>, Option<u32>) {
         let mut keys = Vec::new();
-        let end = from.saturating_add(u32::try_from(count).unwrap_or(u32::MAX).max(SCANNED_MIN));
-        for index in from..self.table.capacity() {
-            if keys.len() >= count || index >= end {
-                return (keys, Some(index));
+        for (examined, row) in self.candidate_rows(RowId(from)).enumerate() {
+            if keys.len() >= count || examined >= count.max(SCANNED_MIN) {
+                return (keys, Some(row.0));
             }
-            let id = RowId(index);
-            if let Some(key) =
-                self.table.key(id).filter(|_| !self.is_element(id) && self.is_live(id))
-            {
-                keys.push(Bytes::copy_from_slice(key));
-            }
+            keys.extend(self.live_key(row).map(Bytes::copy_from_slice));
         }
         (keys, None)
     }
 
-    /// Returns whether a key has a value.
-    fn has(&self, key: &[u8]) -> bool {
-        self.table.find(key).is_some_and(|id| self.is_live(id))
+    /// Returns all keys in no particular order, without copying them. Collections are not included.
+    pub fn iter_keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.candidate_rows(RowId(0)).filter_map(|row| self.live_key(row))
     }
 
-    /// Returns the keys with writes that the version vector `listed` does not include. A key may occur more than once.
-    fn keys_beyond(&self, listed: &VersionVector) -> impl Iterator<Item = &[u8]> {
-        // Plain entries have no sequence numbers and so appear in no log. If the store has any, we read all keys.
-        let plain = if self.has_plain { self.table.capacity() } else { 0 };
-        let numbered = self
-            .origins
-            .iter_held()
-            .flat_map(|(_, origin)| origin.log.after(listed.get(origin.id)).map(|(_, row)| row));
-        let rows = (0..plain).map(RowId).chain(numbered);
-        rows.filter(|&row| !self.is_element(row)).filter_map(|row| self.table.key(row))
+    fn live_key(&self, row: RowId) -> Option<&[u8]> {
+        self.table.key(row).filter(|_| !self.is_element(row) && self.is_live(row))
+    }
+
+    /// Returns the rows from `first` on that may be live, in ascending order.
+    pub(crate) fn candidate_rows(&self, first: RowId) -> impl Iterator<Item = RowId> {
+        // Just after the clock has been set back, readers see keys that the totals still count as expired.
+        let end =
+            if self.schedule.is_ahead(self.now.wall_ms) { self.table.capacity() } else { first.0 };
+        (first.0..end).map(RowId).chain(self.live.all.iter_from(RowId(end)))
+    }
+
+    /// Returns whether there may be new keys that only a pass over all keys finds. Plain entries, for example, have no
+    /// sequence numbers and so appear in no log.
+    fn has_unlogged_keys(&self) -> bool {
+        self.has_plain || self.schedule.is_ahead(self.now.wall_ms)
+    }
+
+    /// Returns at least the keys that have become live since the store had the vector `listed` and that count of
+    /// revivals. A key may occur more than once.
+    fn keys_beyond<'a>(
+        &'a self,
+        listed: &'a VersionVector,
+        revivals: Option<u64>,
+    ) -> impl Iterator<Item = &'a [u8]> {
+        let written = move || {
+            let origins = self.origins.iter_held().map(|(_, origin)| origin);
+            origins
+                .flat_map(move |origin| origin.log.after(listed.get(origin.id)))
+                .map(|(_, row)| row)
+        };
+        // After a burst of deletes, there are fewer live keys to read than new writes.
+        let reads_all = revivals.is_none()
+            || self.has_unlogged_keys()
+            || written().nth(self.live.all.len()).is_some();
+        let rows: Box<dyn Iterator<Item = RowId>> = if reads_all {
+            Box::new(self.candidate_rows(RowId(0)))
+        } else if revivals == Some(self.live.revivals) {
+            Box::new(written())
+        } else {
+            Box::new(written().chain(self.live.revived.iter()))
+        };
+        let is_listed = |&row: &RowId| {
+            (self.live.all.contains(row) || self.is_live(row)) && !self.is_element(row)
+        };
+        rows.filter(is_listed).filter_map(|row| self.table.key(row))
     }
 }
 
@@ -167,13 +211,13 @@ mod tests {
             store.set(NOW, format!("k{number:03}").as_bytes(), b"", SetOptions::default()).unwrap();
         }
         assert_eq!(listing.page(&store, b"k", b"", 2), ["k000", "k001"]);
-        assert_eq!(store.keys_beyond(&listing.listed).count(), 0);
+        assert_eq!(store.keys_beyond(&listing.listed, listing.revivals).count(), 0);
         store.set(NOW, b"k0015", b"", SetOptions::default()).unwrap();
-        assert_eq!(store.keys_beyond(&listing.listed).count(), 1);
+        assert_eq!(store.keys_beyond(&listing.listed, listing.revivals).count(), 1);
         assert_eq!(listing.page(&store, b"k", b"k001", 2), ["k0015", "k002"]);
         store.set(NOW, b"k0025", b"", SetOptions::default()).unwrap();
         listing.refresh(&store);
-        assert_eq!(store.keys_beyond(&listing.listed).count(), 0);
+        assert_eq!(store.keys_beyond(&listing.listed, listing.revivals).count(), 0);
         assert_eq!(listing.page(&store, b"k", b"k002", 2), ["k0025", "k003"]);
     }
 
@@ -193,6 +237,40 @@ mod tests {
             capacities.insert(listing.capacity);
         }
         assert_eq!(capacities.len(), 4, "each window has read the table once");
+    }
+
+    #[test]
+    fn reads_pass_no_tombstone() {
+        let (mut store, mut listing) = (store(), Listing::default());
+        for number in 0..30_000 {
+            let key = format!("k{number:05}");
+            store.set(NOW, key.as_bytes(), b"", SetOptions::default()).unwrap();
+            if number % 10_000 != 0 {
+                store.delete(NOW, key.as_bytes());
+            }
+        }
+        let live = ["k00000", "k10000", "k20000"].map(Bytes::from).to_vec();
+        assert_eq!((listing.page(&store, b"k", b"", 10), listing.keys.len()), (live.clone(), 3));
+        assert_eq!(store.scan(0, 10), (live.clone(), None));
+        let drawn: BTreeSet<_> =
+            (0..20).map(|random| store.random_key(random, false).unwrap().0).collect();
+        assert!(drawn.into_iter().eq(live));
+    }
+
+    #[test]
+    fn expired_keys_are_listed_again_when_the_clock_is_set_back() {
+        // With the greater count, the totals need several steps to follow the clock.
+        for count in [10, 2_500_u32] {
+            let (mut store, mut listing) = (store(), Listing::default());
+            let options = SetOptions { expires: Some(NOW.wall_ms + 1), is_bound: false };
+            (0..count)
+                .for_each(|key| _ = store.set(NOW, &key.to_be_bytes(), b"", options).unwrap());
+            store.catch_up(Now { wall_ms: NOW.wall_ms + 9, ..NOW });
+            assert_eq!(listing.page(&store, b"", b"", 9_000).len(), 0);
+            store.pass_time(NOW);
+            let counts = [listing.page(&store, b"", b"", 9_000).len(), store.iter_keys().count()];
+            assert_eq!(counts, [count as usize; 2]);
+        }
     }
 
     proptest! {

@@ -92,6 +92,20 @@ impl RowSet {
         )
     }
 
+    /// Returns the row that has `rank` lower rows in the set.
+    pub(crate) fn nth(&self, mut rank: usize) -> Option<RowId> {
+        for (piece, words) in self.pieces.iter().enumerate() {
+            let len = words
+                .as_ref()
+                .map_or(0, |words| words.iter().map(|word| word.count_ones() as usize).sum());
+            if rank < len {
+                return self.iter_from(RowId(u32::try_from(piece * PIECE_LEN).ok()?)).nth(rank);
+            }
+            rank -= len;
+        }
+        None
+    }
+
     pub(crate) fn iter(&self) -> impl Iterator<Item = RowId> + '_ {
         self.iter_from(RowId(0))
     }
@@ -139,6 +153,7 @@ mod tests {
             }
             prop_assert!(set.iter().eq(model.iter().copied()));
             prop_assert_eq!(set.next(RowId(from)), model.range(RowId(from)..).next().copied());
+            prop_assert!((0..).map_while(|rank| set.nth(rank)).eq(set.iter()));
             set.remove_all(&(0..from).map(RowId).collect());
             prop_assert!(set.iter().eq(model.range(RowId(from)..).copied()));
             prop_assert_eq!(set.len(), set.iter().count());

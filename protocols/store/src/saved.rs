@@ -3,18 +3,30 @@
 //! The store hands out its changed keys together with its version vector, which says which writes it has received. The
 //! caller must save both in one transaction. Otherwise the vector could include a write that a crash has lost, and the
 //! store would never fetch that write again.
+//!
+//! Each record also holds the age of its key, and the vector holds the clock by which the ages count.
 
 use bytes::Bytes;
 
 use crate::coverage::Coverage;
 use crate::hlc::Hlc;
+use crate::log::RowId;
 use crate::origin::{Origin, OriginId, OriginIndex};
-use crate::store::{Limits, Store};
-use crate::vector::VersionVector;
-use crate::wire::{self, BatchEnd, Message, RecordEncoder, WireError};
+use crate::running_time::RunningTime;
+use crate::store::{Limits, Store, compute_end};
+use crate::wire::{self, BatchEnd, Message, RecordEncoder, SAVED_RECORD, WireError};
 
 /// Number of changed items that are prefetched into the CPU's cache together before they are encoded.
 const PREFETCHED_ROWS: usize = 64;
+/// Interval at which an idle store saves its running time, in milliseconds. A crash makes keys younger by this much at most.
+const SAVE_AGES_INTERVAL_MS: u64 = 600_000;
+/// Ids under which the saved vector carries the figures of the running time.
+const RUNNING_TIME_IDS: [[u8; 8]; RunningTime::SAVED_LEN] =
+    [*b"running!", *b"period!!", *b"wall!!!!", *b"horizon!"];
+
+fn running_time_ids() -> [OriginId; RunningTime::SAVED_LEN] {
+    RUNNING_TIME_IDS.map(|id| OriginId(u64::from_be_bytes(id)))
+}
 
 /// Changes to a store that have not been saved yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,6 +58,19 @@ pub fn writer(known: &Bytes) -> Result<Origin, WireError> {
     wire::first_origin(known)
 }
 
+/// Returns a record without its copy of the key, for a disk that stores the key anyway. [`attach_key`] undoes this.
+#[must_use]
+pub fn detach_key<'a>(key: &[u8], record: &'a [u8]) -> &'a [u8] {
+    record.strip_suffix(key).filter(|rest| rest.starts_with(&[SAVED_RECORD])).unwrap_or(record)
+}
+
+/// Rebuilds a record from the result of [`detach_key`]. The records of earlier releases are returned unchanged.
+#[must_use]
+pub fn attach_key(key: &[u8], stored: &[u8]) -> Bytes {
+    let detached = if stored.starts_with(&[SAVED_RECORD]) { key } else { &[] };
+    [stored, detached].concat().into()
+}
+
 impl Store {
     /// Returns whether [`take_changes`](Self::take_changes) has anything to return.
     #[must_use]
@@ -54,6 +79,20 @@ impl Store {
             || !self.removed.is_empty()
             || self.is_cover_raised
             || self.is_ledger_unsaved
+            || self.are_ages_unsaved()
+    }
+
+    fn are_ages_unsaved(&self) -> bool {
+        self.records_changes
+            && self.running_time.ms() >= self.save_ages_at_ms
+            && (self.deleted() > 0 || self.schedule.next_expiry_ms().is_some())
+    }
+
+    /// Makes the next [`take_changes`](Self::take_changes) include the present ages of tombstones and expiring keys.
+    ///
+    /// Call this before you close the store. Otherwise the store may keep those keys for up to ten minutes longer.
+    pub const fn save_ages(&mut self) {
+        self.save_ages_at_ms = 0;
     }
 
     /// Number of items that [`take_changes`](Self::take_changes) would examine. A key counts once for each change.
@@ -70,35 +109,45 @@ impl Store {
         let mut changed = core::mem::take(&mut self.changed);
         let removed = core::mem::take(&mut self.removed);
         self.is_cover_raised = false;
+        self.save_ages_at_ms = self.running_time.ms().saturating_add(SAVE_AGES_INTERVAL_MS);
         changed.sort_unstable();
         changed.dedup();
         // All records share one allocation: an allocation for each would take longer than its encoding.
         let (mut all, mut ends, mut record) = (Vec::new(), Vec::new(), RecordEncoder::default());
         let batches = changed.chunks(PREFETCHED_ROWS).inspect(|ids| self.table.prefetch_rows(ids));
         for &id in batches.flatten() {
-            let (Some(key), Some(item)) = (self.table.key(id), self.table.item(id)) else {
-                continue;
-            };
-            all.extend_from_slice(key);
-            let key_end = all.len();
-            record.clear();
-            record.add(key, &item);
-            wire::append_news(&mut all, &record, &self.origins);
-            ends.push((key_end, all.len()));
+            if let Some(key) = self.append_record(&mut all, &mut record, id) {
+                ends.push((key.len(), all.len()));
+            }
         }
         // The next call will need as much memory.
         changed.clear();
         self.changed = changed;
         let (all, mut start) = (Bytes::from(all), 0);
-        let written = ends.into_iter().map(|(key_end, end)| {
-            let key = all.slice(core::mem::replace(&mut start, end)..key_end);
-            (key, Some(all.slice(key_end..end)))
+        let written = ends.into_iter().map(|(key_len, end)| {
+            // A record ends with its key.
+            (
+                all.slice(end - key_len..end),
+                Some(all.slice(core::mem::replace(&mut start, end)..end)),
+            )
         });
         let ledger = core::mem::take(&mut self.is_ledger_unsaved)
             .then(|| (Bytes::new(), Some(self.ledger_record())));
         let keys =
             removed.into_iter().map(|key| (key, None)).chain(written).chain(ledger).collect();
         Some(Changes { keys, known: self.known() })
+    }
+
+    /// Appends the record of a row, and returns the row's key. Returns `None` if the row is free.
+    pub(crate) fn append_record(
+        &self,
+        out: &mut Vec<u8>,
+        scratch: &mut RecordEncoder,
+        id: RowId,
+    ) -> Option<&[u8]> {
+        let (key, item) = (self.table.key(id)?, self.table.item(id)?);
+        wire::append_saved(out, scratch, (key, &item, self.table.ends_at(id)), &self.origins);
+        Some(key)
     }
 
     /// Encodes the ledger. It has a record of its own, because it is long and changes rarely.
@@ -109,9 +158,10 @@ impl Store {
     pub(crate) fn known(&self) -> Bytes {
         let known = self.origins.iter().map(|(writer, known)| (writer, known.received.frontier()));
         let known: Vec<(OriginIndex, u64)> = known.collect();
+        let times = self.running_time.save().map(|ms| ms.min(Hlc::MS_MAX));
         let end = BatchEnd {
             ledger: self.origins.ledger.checksum(),
-            sent: &VersionVector::default(),
+            sent: &running_time_ids().into_iter().zip(times).collect(),
             floor: &self.collector.floor,
             cover: Some(&known),
         };
@@ -135,19 +185,7 @@ impl Store {
     ) -> Result<Self, WireError> {
         let mut store = Self::new(own, limits, hash_key);
         for record in records {
-            match wire::decode(&record, &mut store.origins)? {
-                Message::News(records) => {
-                    for (key, item) in records {
-                        store.put(&key, item);
-                    }
-                }
-                Message::Direct(_, wire::DirectMessage::LedgerPage(page)) => {
-                    if !store.retire(&page.entries) {
-                        return Err(WireError::Impossible("ledger"));
-                    }
-                }
-                Message::Direct(..) => return Err(WireError::Unknown),
-            }
+            store.restore_record(record)?;
         }
         let Message::Direct(_, wire::DirectMessage::Batch(batch)) =
             wire::decode(known, &mut store.origins)?
@@ -161,9 +199,35 @@ impl Store {
         }
         // The clock continues from the last timestamp, however far that is ahead.
         store.clock.follow(Hlc::from_bits(batch.exchange), u64::MAX);
-        store.changed.clear();
+        store.running_time = RunningTime::restore(running_time_ids().map(|id| batch.sent.get(id)));
+        store.index_restored();
         store.is_ledger_unsaved = false;
         store.mark_published();
         Ok(store)
+    }
+
+    /// Puts a record into the table, without the derived data.
+    fn restore_record(&mut self, record: Bytes) -> Result<(), WireError> {
+        if record.starts_with(&[SAVED_RECORD]) {
+            let ((key, item), ends_at) = wire::decode_saved(record, &mut self.origins)?;
+            self.table.put(self.table.find(&key), &key, item, ends_at);
+            return Ok(());
+        }
+        match wire::decode(&record, &mut self.origins)? {
+            Message::News(records) => {
+                for (key, item) in records {
+                    // A release without ages has saved this record, so the item was here when the running time began.
+                    let ends_at = compute_end(&item, 0, u64::MAX);
+                    self.table.put(self.table.find(&key), &key, item, ends_at);
+                }
+            }
+            Message::Direct(_, wire::DirectMessage::LedgerPage(page)) => {
+                if !self.retire(&page.entries) {
+                    return Err(WireError::Impossible("ledger"));
+                }
+            }
+            Message::Direct(..) => return Err(WireError::Unknown),
+        }
+        Ok(())
     }
 }

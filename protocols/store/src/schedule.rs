@@ -64,6 +64,11 @@ impl Schedule {
         self.reached != (clock_ms.saturating_add(1), RowId(0))
     }
 
+    /// Returns whether the clock has been set back behind the position, so that the totals may miss live items.
+    pub(crate) fn is_ahead(&self, clock_ms: u64) -> bool {
+        self.reached > (clock_ms.saturating_add(1), RowId(0))
+    }
+
     /// Moves the position: all expiries before it are counted as expired.
     pub(crate) const fn reach(&mut self, end: ScheduledExpiry) {
         self.reached = end;

@@ -12,8 +12,7 @@
 //! snapshot:  "RMSS" | version | label | vector and floor | record... | checksum
 //! ```
 //!
-//! In version 2, the first record is the ledger of retired writers. A store without retired writers writes version 1,
-//! which release 0.1.4 reads too.
+//! Since version 2, the first record may be the ledger of retired writers. Since version 3, records have an age.
 //!
 //! The label, the vector and each record are prefixed with their length as a varint. The vector and the records have
 //! the [disk encoding](crate::saved). The checksum is the big-endian SipHash-1-3 of all earlier bytes, with an all-zero
@@ -28,11 +27,10 @@ use crate::log::RowId;
 use crate::origin::Origin;
 use crate::saved;
 use crate::store::{Limits, Store};
-use crate::wire::{self, RecordEncoder, WireError};
+use crate::wire::{RecordEncoder, WireError};
 
 const MAGIC: &[u8] = b"RMSS";
-const VERSION: u8 = 2;
-const VERSION_WITHOUT_LEDGER: u8 = 1;
+const VERSION: u8 = 3;
 
 /// Reason why bytes cannot be restored.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -71,19 +69,17 @@ fn checksum(bytes: &[u8]) -> [u8; 8] {
 /// Encodes a store. The label identifies the data set, so that the snapshot cannot be restored into an unrelated one.
 #[must_use]
 pub fn encode(store: &Store, label: &str) -> Vec<u8> {
-    let has_ledger = !store.origins.ledger.is_empty();
-    let mut out = [MAGIC, &[if has_ledger { VERSION } else { VERSION_WITHOUT_LEDGER }]].concat();
+    let mut out = [MAGIC, &[VERSION]].concat();
     out.put_bytes(label.as_bytes());
     out.put_bytes(&store.known());
-    if has_ledger {
+    if !store.origins.ledger.is_empty() {
         out.put_bytes(&store.ledger_record());
     }
-    let mut record = RecordEncoder::default();
+    let (mut record, mut scratch) = (Vec::new(), RecordEncoder::default());
     for id in (0..store.table.capacity()).map(RowId) {
-        if let Some((key, item)) = store.table.key(id).zip(store.table.item(id)) {
-            record.clear();
-            record.add(key, &item);
-            out.put_bytes(&wire::encode_news(&record, &store.origins));
+        record.clear();
+        if store.append_record(&mut record, &mut scratch, id).is_some() {
+            out.put_bytes(&record);
         }
     }
     out.extend(checksum(&out));
@@ -106,7 +102,7 @@ pub fn decode(
     hash_key: [u8; 16],
 ) -> Result<Store, SnapshotError> {
     match snapshot.strip_prefix(MAGIC).ok_or(SnapshotError::NotASnapshot)? {
-        [] | [VERSION_WITHOUT_LEDGER | VERSION, ..] => {}
+        [] | [1..=VERSION, ..] => {}
         [version, ..] => return Err(SnapshotError::Version(*version)),
     }
     let checked = snapshot.split_last_chunk().filter(|(content, sum)| checksum(content) == **sum);
@@ -146,7 +142,5 @@ mod tests {
             decode(SNAPSHOT_2, "flags", origin(b"bob"), Limits::default(), [1; 16]).unwrap();
         assert_eq!((store.digest(), store.vector()), (ada.digest(), ada.vector()));
         assert_eq!(store.retired_writers(), 1);
-        assert!(encode(&store, "flags").starts_with(b"RMSS\x02"));
-        assert!(encode(&ada, "flags").starts_with(b"RMSS\x01"));
     }
 }

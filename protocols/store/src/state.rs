@@ -9,6 +9,7 @@ pub(crate) mod collector;
 pub(crate) mod ephemeral;
 pub(crate) mod events;
 pub(crate) mod latest;
+pub(crate) mod live_rows;
 pub(crate) mod overflow;
 pub(crate) mod requested_expiry;
 pub(crate) mod scan;

@@ -16,6 +16,7 @@ mod elements;
 mod ephemeral;
 mod events;
 mod evict;
+mod expired_parts;
 mod latest;
 mod out_of_order;
 mod overflow;
@@ -34,18 +35,21 @@ pub use crate::state::events::KeyEvent;
 pub use crate::state::latest::LATEST_MAX;
 pub use collect::TOMBSTONE_TIME_MS;
 pub use collections::Collection;
+pub(crate) use expired_parts::compute_end;
 
 use crate::digest::Digest;
 use crate::hlc::{Clock, Hlc};
-use crate::item::{Item, VisibleValue};
+use crate::item::{DeleteCause, Item, VisibleValue};
 use crate::log::RowId;
 use crate::origin::{Origin, OriginId, Origins, Stamp};
+use crate::running_time::RunningTime;
 use crate::schedule::Schedule;
 use crate::state::bulk_writes::BulkWrites;
 use crate::state::collections::Collections;
 use crate::state::collector::Collector;
 use crate::state::ephemeral::EphemeralKeys;
 use crate::state::latest::Latest;
+use crate::state::live_rows::LiveRows;
 use crate::state::overflow::RefusedWrite;
 use crate::state::requested_expiry::RequestedExpiries;
 use crate::state::scan::Scan;
@@ -93,7 +97,10 @@ pub struct Store {
     pub(crate) table: Table,
     limits: Limits,
     pub(crate) clock: Clock,
-    schedule: Schedule,
+    pub(crate) running_time: RunningTime,
+    /// The running time in milliseconds from which on that time should be saved, even if no key has changed.
+    pub(crate) save_ages_at_ms: u64,
+    pub(crate) schedule: Schedule,
     pub(crate) collector: Collector,
     /// The fetches of other members from this store, by the member's name.
     pub(crate) transfers: BTreeMap<Box<[u8]>, Transfer>,
@@ -102,8 +109,8 @@ pub struct Store {
     repairs: u64,
     digest: Digest,
     latest: Latest,
-    /// Number of items that have a value.
-    live: usize,
+    /// The items that have a value.
+    pub(crate) live: LiveRows,
     /// Memory of these items, in bytes.
     live_bytes: usize,
     /// True while clients' values are refused because no key could be evicted for them.
@@ -120,7 +127,7 @@ pub struct Store {
     pub(crate) is_ledger_unsaved: bool,
     pub(crate) has_too_many_writers: bool,
     /// True if changes are recorded for the disk.
-    records_changes: bool,
+    pub(crate) records_changes: bool,
     /// Events since the last call of [`take_events`](Store::take_events). `None` while nobody asks for events.
     events: Option<Vec<(Bytes, KeyEvent)>>,
     ephemeral: EphemeralKeys,
@@ -146,6 +153,8 @@ impl Store {
             table: Table::new(hash_key),
             limits,
             clock: Clock::default(),
+            running_time: RunningTime::default(),
+            save_ages_at_ms: 0,
             schedule: Schedule::default(),
             collector: Collector::new(TOMBSTONE_TIME_MS, limits.bytes_max / 8),
             transfers: BTreeMap::new(),
@@ -153,7 +162,7 @@ impl Store {
             repairs: 0,
             digest: Digest::default(),
             latest: Latest::default(),
-            live: 0,
+            live: LiveRows::default(),
             live_bytes: 0,
             has_eviction_failed: false,
             refused: None,
@@ -221,7 +230,7 @@ impl Store {
     /// Number of keys, not counting hashes, sets and sorted sets.
     #[must_use]
     pub const fn len(&self) -> usize {
-        self.live - self.collections.live
+        self.live.all.len() - self.collections.live
     }
 
     /// Number of keys, including hashes, sets and sorted sets.
@@ -239,7 +248,7 @@ impl Store {
     /// Number of tombstones: deleted or expired keys and elements that have not been garbage-collected yet.
     #[must_use]
     pub fn deleted(&self) -> usize {
-        self.table.len() - self.live
+        self.table.len() - self.live.all.len()
     }
 
     /// Memory of the store in bytes, including tombstones.
@@ -339,7 +348,7 @@ impl Store {
         let (stamp, number) = self.next();
         let mut item = self.table.item(id).unwrap_or_default();
         if is_only_known {
-            item.delete_known(stamp, number, &self.origins);
+            item.delete_known(stamp, number, DeleteCause::Ordinary, &self.origins);
         } else {
             item.delete(stamp, number, &self.origins);
         }
@@ -497,6 +506,7 @@ impl Store {
     /// [`Replica::tick`](crate::Replica::tick) removes the rest later.
     pub fn pass_time(&mut self, now: Now) {
         self.enforce_budget();
+        self.running_time.advance(now.steady_ms);
         let wall_ms = now.wall_ms.saturating_add_signed(self.correction_ms);
         if wall_ms == self.now.wall_ms {
             // This is the common case, since all commands in one turn of the event loop have the same time.

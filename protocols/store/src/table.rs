@@ -1,13 +1,11 @@
 //! The table that stores all items by key.
 //!
 //! An *item* is the replicated state of one key: its last value, its last delete and each writer's increments. Each key
-//! occupies one *row* of the table. There may be millions of keys, so the common kinds of items are packed into their
-//! rows, and only the other items are stored *separately* in their full form.
+//! occupies one [row](crate::row) of the table.
 
 use core::hint;
 use core::ops::BitXor;
 
-use bytes::Bytes;
 use siphasher::sip::SipHasher13;
 use smallvec::SmallVec;
 
@@ -15,9 +13,11 @@ use crate::digest::VisibleVersion;
 use crate::element::{CollectionKind, Element};
 use crate::hlc::Hlc;
 use crate::index::Index;
-use crate::item::{CounterSlot, Item, LastSet};
+use crate::item::{CounterSlot, DeleteCause, Item};
 use crate::log::RowId;
 use crate::origin::{Dot, OriginIndex, Origins, Stamp};
+use crate::row::{Row, RowKind, TombstoneKind};
+use crate::running_time::RunningSecond;
 use crate::segments::Segments;
 
 /// Memory overhead per key in bytes, in addition to the key and its value.
@@ -27,82 +27,6 @@ pub const KEY_OVERHEAD: usize = 88;
 
 /// The dots of an item, which identify its writes by writer and sequence number. Most items have one or two.
 pub(crate) type Dots = SmallVec<[Dot; 2]>;
-
-/// A key with its item. Most items are a single value or delete, and are packed into the row. The others are stored
-/// separately.
-#[derive(Clone, Debug)]
-struct Row {
-    at: Hlc,
-    /// Number of the write, or the index of a separate item.
-    number: u64,
-    writer: OriginIndex,
-    key_len: u16,
-    kind: RowKind,
-    /// The key, followed by the data of the packed item.
-    data: Box<[u8]>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum RowKind {
-    /// A value without an expiry. Data: the value.
-    Value,
-    /// A delete of a key that had no value.
-    Delete,
-    /// A delete of a value. Data: the stamp and sequence number of that value.
-    DeletedValue,
-    /// A single increment by 0, which represents a member of a set.
-    Member,
-    /// Increments of one writer. Data: the sum, and the number before the first increment.
-    Sum,
-    /// A delete that spares concurrent writes, such as an eviction. Data: the stamp and sequence number of the deleted
-    /// value, if there was one.
-    DeletedKnown,
-    /// Any other item, which is stored separately.
-    Separate,
-}
-
-impl Row {
-    fn key(&self) -> &[u8] {
-        &self.data[..usize::from(self.key_len)]
-    }
-
-    fn rest(&self) -> &[u8] {
-        &self.data[usize::from(self.key_len)..]
-    }
-
-    const fn stamp(&self) -> Stamp {
-        Stamp { at: self.at, writer: self.writer }
-    }
-
-    /// Unpacks the counter slot of a `Member` or `Sum` row. Returns `None` for other kinds.
-    fn slot(&self) -> Option<CounterSlot> {
-        match self.kind {
-            RowKind::Member => Some(CounterSlot::new(self.stamp(), self.number, 0, 0)),
-            RowKind::Sum => {
-                let (sum, rest) = self.rest().split_first_chunk()?;
-                let before = rest.first_chunk()?;
-                let (sum, before) = (i64::from_ne_bytes(*sum), u64::from_ne_bytes(*before));
-                Some(CounterSlot::of_sum(self.stamp(), before, self.number, sum))
-            }
-            _ => None,
-        }
-    }
-
-    /// Unpacks the item of a `DeletedValue` or `DeletedKnown` row.
-    fn tombstone(&self) -> Item {
-        let value = self.rest().split_first_chunk().and_then(|(at, rest)| {
-            let (writer, rest) = rest.split_first_chunk()?;
-            let at = Hlc::from_bits(u64::from_ne_bytes(*at));
-            let stamp = Stamp { at, writer: OriginIndex(u32::from_ne_bytes(*writer)) };
-            Some((stamp, u64::from_ne_bytes(*rest.first_chunk()?)))
-        });
-        if self.kind == RowKind::DeletedKnown {
-            Item::deleted_known(self.stamp(), self.number, value)
-        } else {
-            Item::deleted(self.stamp(), self.number, value)
-        }
-    }
-}
 
 /// Table of all items. A row never moves, so that its index can serve as a cursor.
 #[derive(Clone, Debug)]
@@ -169,18 +93,39 @@ impl Table {
     }
 
     pub(crate) fn item(&self, id: RowId) -> Option<Item> {
-        let row = self.row(id)?;
-        Some(match row.kind {
-            RowKind::Value => {
-                let bytes = Bytes::copy_from_slice(row.rest());
-                Item::of_value(row.stamp(), row.number, bytes, 0, false)
-            }
-            RowKind::Delete => Item::deleted(row.stamp(), row.number, None),
-            RowKind::Member | RowKind::Sum => {
-                Item { slots: row.slot().into_iter().collect(), ..Item::default() }
-            }
-            RowKind::DeletedValue | RowKind::DeletedKnown => row.tombstone(),
-            RowKind::Separate => self.separate(id)?.clone(),
+        self.row(id)?.unpack().or_else(|| self.separate(id).cloned())
+    }
+
+    /// Returns the [end](crate::running_time) with which an item was stored.
+    pub(crate) fn ends_at(&self, id: RowId) -> RunningSecond {
+        self.row(id).map(Row::ends_at).unwrap_or_default()
+    }
+
+    /// Returns the time at which a tombstone has expired, or `None` if all its parts were deleted.
+    pub(crate) fn expired_at(&self, id: RowId) -> Option<u64> {
+        let Some(item) = self.separate(id) else {
+            let row = self
+                .row(id)
+                .filter(|row| row.kind == RowKind::Tombstone(TombstoneKind::Stripped))?;
+            return Some(row.tombstone()?.expires);
+        };
+        item.expiries().chain(item.stripped().map(|set| set.end.expires)).max()
+    }
+
+    /// Returns whether a deleted item was only evicted, so that it holds no delete of a client.
+    pub(crate) fn is_evicted(&self, id: RowId) -> bool {
+        let Some(row) = self.row(id) else { return false };
+        let is_eviction =
+            |cause| cause == DeleteCause::EvictedElement || Element::of(row.key()).is_none();
+        if let RowKind::Tombstone(TombstoneKind::DeletedKnown(cause)) = row.kind {
+            return is_eviction(cause);
+        }
+        // Several members may have evicted the key at the same time, and each has left a slot.
+        self.separate(id).is_some_and(|item| {
+            let mut causes = item.slots.iter().filter_map(CounterSlot::delete_cause).peekable();
+            item.del.is_none_or(|del| del.number == 0)
+                && causes.peek().is_some()
+                && causes.all(is_eviction)
         })
     }
 
@@ -193,38 +138,37 @@ impl Table {
     /// Returns the dots of the writes that are part of the item.
     pub(crate) fn dots(&self, id: RowId) -> Dots {
         let Some(row) = self.row(id) else { return Dots::new() };
-        match row.kind {
-            RowKind::Separate => self.separate(id).into_iter().flat_map(Item::dots).collect(),
-            RowKind::DeletedValue | RowKind::DeletedKnown => row.tombstone().dots().collect(),
-            RowKind::Value | RowKind::Delete | RowKind::Member | RowKind::Sum => {
-                let dot = Dot { writer: row.writer, number: row.number };
-                Some(dot).filter(|dot| dot.number > 0).into_iter().collect()
-            }
+        if row.kind == RowKind::Separate {
+            return self.separate(id).into_iter().flat_map(Item::dots).collect();
         }
+        let mut dots = Dots::new();
+        if let Some((stamp, number @ 1..)) = row.tombstone().and_then(|data| data.other_write) {
+            dots.push(Dot { writer: stamp.writer, number });
+        }
+        if row.number > 0 {
+            dots.push(Dot { writer: row.writer, number: row.number });
+        }
+        dots
     }
 
     /// Visits every writer that an item mentions, including those of writes without a number.
     pub(crate) fn for_each_writer(&self, id: RowId, mut visit: impl FnMut(OriginIndex)) {
         let Some(row) = self.row(id) else { return };
-        match row.kind {
-            RowKind::Separate => {
-                self.separate(id).into_iter().flat_map(Item::writers).for_each(visit);
-            }
-            RowKind::DeletedValue | RowKind::DeletedKnown => {
-                row.tombstone().writers().for_each(visit);
-            }
-            RowKind::Value | RowKind::Delete | RowKind::Member | RowKind::Sum => visit(row.writer),
+        if row.kind == RowKind::Separate {
+            return self.separate(id).into_iter().flat_map(Item::writers).for_each(visit);
+        }
+        visit(row.writer);
+        if let Some((stamp, _)) = row.tombstone().and_then(|data| data.other_write) {
+            visit(stamp.writer);
         }
     }
 
-    /// Time of the last write to an item. `None` for counters.
+    /// Time of the last write to a live item. `None` for counters.
     pub(crate) fn written_at(&self, id: RowId, origins: &Origins) -> Option<Hlc> {
         let row = self.row(id)?;
         match row.kind {
-            RowKind::Value | RowKind::Delete | RowKind::DeletedValue | RowKind::Member => {
-                Some(row.at)
-            }
-            RowKind::Sum | RowKind::DeletedKnown => None,
+            RowKind::Value | RowKind::Member => Some(row.at),
+            RowKind::Sum | RowKind::Tombstone(_) => None,
             RowKind::Separate => {
                 let item = self.separate(id).filter(|item| item.slots.is_empty())?;
                 item.last_stamp(origins).map(|stamp| stamp.at)
@@ -248,7 +192,7 @@ impl Table {
         let row = self.row(id)?;
         match row.kind {
             RowKind::Separate => self.separate(id)?.visible_version(clock_ms, origins),
-            RowKind::Delete | RowKind::DeletedValue | RowKind::DeletedKnown => None,
+            RowKind::Tombstone(_) => None,
             RowKind::Member | RowKind::Sum => {
                 let added = row.slot()?.visible_version(origins);
                 Some(VisibleVersion { at: 0, writer: 0, added, expires: 0 })
@@ -261,8 +205,8 @@ impl Table {
     }
 
     /// Returns the expiry times of the item's parts: see [`Item::expiries`].
-    pub(crate) fn expiries(&self, id: RowId) -> Vec<u64> {
-        self.separate(id).into_iter().flat_map(Item::expiries).collect()
+    pub(crate) fn expiries(&self, id: RowId) -> impl Iterator<Item = u64> {
+        self.separate(id).into_iter().flat_map(Item::expiries)
     }
 
     /// Expiry of the last visible part, in milliseconds since the Unix epoch. 0: never.
@@ -280,10 +224,10 @@ impl Table {
     pub(crate) fn has_dot(&self, id: RowId, writer: OriginIndex, number: u64) -> bool {
         let Some(row) = self.row(id) else { return false };
         match row.kind {
-            RowKind::Value | RowKind::Delete | RowKind::Member | RowKind::Sum => {
+            RowKind::Value | RowKind::Member | RowKind::Sum => {
                 (row.writer, row.number) == (writer, number)
             }
-            RowKind::DeletedValue | RowKind::DeletedKnown | RowKind::Separate => {
+            RowKind::Tombstone(_) | RowKind::Separate => {
                 let mut dots = self.dots(id).into_iter();
                 dots.any(|dot| (dot.writer, dot.number) == (writer, number))
             }
@@ -293,16 +237,19 @@ impl Table {
     /// Stores an item under a key. `held` must be the row of the key's existing item, if there is one.
     ///
     /// Returns the row, and `true` if the visible value is known to be unchanged.
-    pub(crate) fn put(&mut self, held: Option<RowId>, key: &[u8], item: Item) -> (RowId, bool) {
+    pub(crate) fn put(
+        &mut self,
+        held: Option<RowId>,
+        key: &[u8],
+        item: Item,
+        ends_at: RunningSecond,
+    ) -> (RowId, bool) {
         let old = held.and_then(|id| {
             self.forget_cost(id);
             self.free_separate(id);
             self.rows.take(id.0)
         });
-        let (mut row, is_same) = pack(old, key, &item);
-        if row.kind == RowKind::Separate {
-            row.number = self.separate.insert(item).into();
-        }
+        let (row, is_same) = Row::pack(old, key, item, ends_at, |item| self.separate.insert(item));
         let id = match held {
             Some(id) => {
                 self.rows.put(id.0, row);
@@ -353,14 +300,12 @@ impl Table {
     }
 
     /// The separate item of a row, if any.
-    fn separate(&self, id: RowId) -> Option<&Item> {
-        let row = self.row(id).filter(|row| row.kind == RowKind::Separate)?;
-        self.separate.get(u32::try_from(row.number).ok()?)
+    pub(crate) fn separate(&self, id: RowId) -> Option<&Item> {
+        self.separate.get(self.row(id)?.separate_position()?)
     }
 
     fn free_separate(&mut self, id: RowId) {
-        let separate = self.row(id).filter(|row| row.kind == RowKind::Separate);
-        if let Some(position) = separate.and_then(|row| u32::try_from(row.number).ok()) {
+        if let Some(position) = self.row(id).and_then(Row::separate_position) {
             self.separate.remove(position);
         }
     }
@@ -378,68 +323,4 @@ impl Table {
         });
         self.row(id).map_or(0, |row| KEY_OVERHEAD + row.data.len()) + beside
     }
-}
-
-/// Packs an item into a row, reusing the allocation of the old row if the length is the same.
-///
-/// Returns the row, and `true` if the visible value is known to be unchanged.
-fn pack(old: Option<Row>, key: &[u8], item: &Item) -> (Row, bool) {
-    let key_len = u16::try_from(key.len()).expect("keys are checked before they are stored");
-    let row = |stamp: Stamp, number, kind, rest: &[u8]| {
-        let is_like = |old: &Row| old.kind == kind && old.rest() == rest;
-        let is_same =
-            matches!(kind, RowKind::Value | RowKind::Member) && old.as_ref().is_some_and(is_like);
-        let data = match old {
-            Some(Row { mut data, .. }) if data.len() == key.len() + rest.len() => {
-                data[key.len()..].copy_from_slice(rest);
-                data
-            }
-            _ => [key, rest].concat().into_boxed_slice(),
-        };
-        (Row { at: stamp.at, number, writer: stamp.writer, key_len, kind, data }, is_same)
-    };
-    let value = item.set.as_ref().map(|set| (set.stamp, set.number));
-    let deleted_value = || {
-        let packed = value.map(|(stamp, number)| {
-            let writer = stamp.writer.0.to_ne_bytes();
-            [&stamp.at.bits().to_ne_bytes()[..], &writer, &number.to_ne_bytes()].concat()
-        });
-        packed.unwrap_or_default()
-    };
-    match item {
-        Item { set: Some(set), del: None, slots } if slots.is_empty() && is_plain(set) => {
-            row(set.stamp, set.number, RowKind::Value, set.bytes.as_deref().unwrap_or_default())
-        }
-        Item { set: None, del: Some(del), slots } if slots.is_empty() => {
-            row(del.stamp, del.number, RowKind::Delete, &[])
-        }
-        Item { del: Some(del), .. } if Item::deleted(del.stamp, del.number, value) == *item => {
-            row(del.stamp, del.number, RowKind::DeletedValue, &deleted_value())
-        }
-        Item { set: None, del: None, slots } if slots.len() == 1 && slots[0].is_sum() => {
-            let slot = &slots[0];
-            let sum = [slot.sum.to_ne_bytes(), slot.deleted_number.to_ne_bytes()];
-            let (kind, rest) = if slot.is_member() {
-                (RowKind::Member, &[][..])
-            } else {
-                (RowKind::Sum, sum.as_flattened())
-            };
-            row(slot.since, slot.number, kind, rest)
-        }
-        Item { slots, .. }
-            if slots.len() == 1
-                && slots[0].is_deleted_by_itself()
-                && Item::deleted_known(slots[0].since, slots[0].number, value) == *item =>
-        {
-            row(slots[0].since, slots[0].number, RowKind::DeletedKnown, &deleted_value())
-        }
-        _ => {
-            let nobody = Stamp { at: Hlc::ZERO, writer: Origins::OWN };
-            row(nobody, 0, RowKind::Separate, &[])
-        }
-    }
-}
-
-const fn is_plain(set: &LastSet) -> bool {
-    set.bytes.is_some() && !set.is_ephemeral && set.end.expires == 0 && set.end.number == 0
 }

@@ -23,6 +23,8 @@
 //! repair request:          is mutual | first row | bitmap of 1 024 buckets
 //! repair page:             first row | optional next row | vector | origins | records
 //!
+//! saved record:            3 | end | origins | flags | parts | key    never sent
+//!
 //! vector:    count | (origin id, number)...
 //! origins:   count | (name, generation)...                       records refer to them by position
 //! cover:     count | (origin, number)...                         the vector that the receiver may adopt
@@ -42,6 +44,10 @@
 //! Nothing echoes the last batch. There, and on disk, `sent` carries the two times of the floor under the ids
 //! `DELETED_UNTIL_ID` and `EXPIRED_UNTIL_ID`.
 //!
+//! A stripped value has the flag `IS_STRIPPED`, empty bytes and the expiry `LONG_AGO_MS`. Its real expiry takes the next
+//! field, which otherwise only says whether a stamp follows. Release 0.1.6 ignores the flag. It reads an expired value that
+//! overrules older writes and loses to the same write with bytes, and it passes that value on without the real expiry.
+//!
 //! Every status has the flags `READS_SUMMARIES`, `ANNOUNCES_LEAVING` and `READS_CHECKS`. This release does not read them,
 //! but release 0.1.6 would treat a member without these flags as one of a much earlier release.
 
@@ -51,15 +57,15 @@ mod format;
 mod message;
 
 pub use decode::WireError;
-pub(crate) use decode::{decode, first_origin};
+pub(crate) use decode::{decode, decode_saved, first_origin};
 pub(crate) use encode::{
-    RecordEncoder, append_news, encode_ack, encode_ack_request, encode_batch, encode_batch_request,
-    encode_check_request, encode_current_writes, encode_current_writes_request, encode_digests,
-    encode_ledger_page, encode_ledger_request, encode_news, encode_repair_page,
-    encode_repair_request, encode_status, encode_summary,
+    RecordEncoder, append_saved, encode_ack, encode_ack_request, encode_batch,
+    encode_batch_request, encode_check_request, encode_current_writes,
+    encode_current_writes_request, encode_digests, encode_ledger_page, encode_ledger_request,
+    encode_news, encode_repair_page, encode_repair_request, encode_status, encode_summary,
 };
 pub use format::FORMAT;
-pub(crate) use format::ORIGIN_LEN;
+pub(crate) use format::{ORIGIN_LEN, SAVED_RECORD};
 pub(crate) use message::{
     Batch, BatchEnd, BatchRequest, BucketSet, CheckRequest, CurrentWrites, Digests, DirectMessage,
     FetchRequest, HandoffRole, LedgerPage, Message, Record, RepairPage, RepairRequest,

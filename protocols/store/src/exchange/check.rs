@@ -33,6 +33,10 @@ pub(super) struct Checks {
     /// Time from which the next check may start, on the steady clock. `None` until the first chance for a check.
     due_at: Option<u64>,
     hurried_left: u8,
+    /// Number of this member's checks that have compared both digests.
+    completed: u64,
+    /// Time of the last such comparison, or else of the first tick, on the steady clock.
+    uncompared_since: Option<u64>,
     asking: Option<Asking>,
     answering: Option<Answering>,
 }
@@ -72,6 +76,21 @@ fn total(sums: &[u64]) -> u64 {
 }
 
 impl Replica {
+    /// Number of self-checks in which this replica has compared its entries with those of another member.
+    #[must_use]
+    pub const fn completed_checks(&self) -> u64 {
+        self.checks.completed
+    }
+
+    /// Returns the milliseconds since the last [completed self-check](Self::completed_checks), or else since the start.
+    ///
+    /// A check needs a moment in which no write is in flight. So on a busy cluster this time can grow without any fault,
+    /// and an absence of repairs then proves nothing.
+    #[must_use]
+    pub fn uncompared_ms(&self) -> u64 {
+        self.checks.uncompared_since.map_or(0, |since| self.ticked.steady_ms.saturating_sub(since))
+    }
+
     /// Starts a check if one is due. The member's summary has just shown that its vector equals ours.
     pub(super) fn on_equal_vectors(&mut self, now: Now, member: &[u8], via: Transport) {
         let Some(due_at) = self.checks.due_at else { return self.schedule_check(now, 1) };
@@ -164,7 +183,8 @@ impl Replica {
     }
 
     /// Does one step of each scan that can continue, and sends the results of those that end.
-    pub(super) fn continue_checks(&mut self) {
+    pub(super) fn continue_checks(&mut self, now: Now) {
+        self.checks.uncompared_since.get_or_insert(now.steady_ms);
         if self.checks.is_answering()
             && let Some(sums) = self.store.continue_scan(ScanPurpose::Answering)
             && let Some(answering) = self.checks.answering.take()
@@ -176,9 +196,12 @@ impl Replica {
         if let Some(theirs) = self.checks.asking.as_ref().and_then(|asking| asking.theirs)
             && let Some(sums) = self.store.continue_scan(ScanPurpose::Asking)
             && let Some(Asking { member, id, .. }) = self.checks.asking.take()
-            && total(&sums) != theirs
         {
-            self.send_digests(&member, &Digests { id, sums }, Transport::Stream);
+            self.checks.completed += 1;
+            self.checks.uncompared_since = Some(now.steady_ms);
+            if total(&sums) != theirs {
+                self.send_digests(&member, &Digests { id, sums }, Transport::Stream);
+            }
         }
     }
 }

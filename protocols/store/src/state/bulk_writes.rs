@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::hlc::Hlc;
+use crate::item::DeleteCause;
 use crate::log::RowId;
 use crate::row_set::RowSet;
 
@@ -16,7 +17,7 @@ const PACE: usize = 1_000;
 /// Effect on each element.
 #[derive(Clone, Debug)]
 pub(crate) enum Action {
-    Delete,
+    Delete(DeleteCause),
     /// Expiry in milliseconds since the Unix epoch. 0: never.
     Expire(u64),
     /// Copy to another key.

@@ -10,6 +10,8 @@ use super::Store;
 use crate::digest::VisibleVersion;
 use crate::item::Item;
 use crate::log::RowId;
+use crate::origin::Dot;
+use crate::running_time::RunningSecond;
 use crate::state::collections::CountedItem;
 use crate::state::events::KeyEvent;
 use crate::table::Dots;
@@ -20,7 +22,22 @@ impl Store {
     }
 
     /// Stores an item under a key. `held` must be the row of the key's existing item, if there is one.
-    pub(super) fn replace(&mut self, held: Option<RowId>, key: &[u8], item: Item) -> RowId {
+    pub(super) fn replace(&mut self, held: Option<RowId>, key: &[u8], mut item: Item) -> RowId {
+        if !item.slots.is_empty() {
+            self.drop_old_shares(&mut item);
+        }
+        let ends_at = self.end_of_new(&item);
+        self.replace_with_end(held, key, item, ends_at)
+    }
+
+    /// Like [`replace`](Self::replace), for an item whose [end](crate::running_time) is known.
+    pub(super) fn replace_with_end(
+        &mut self,
+        held: Option<RowId>,
+        key: &[u8],
+        item: Item,
+        ends_at: RunningSecond,
+    ) -> RowId {
         let dots_before = held.map_or_else(Dots::new, |id| self.sorted_dots(id));
         let version = held.and_then(|id| self.version_before(id));
         let before = held.and_then(|id| {
@@ -29,7 +46,7 @@ impl Store {
             self.table.for_each_writer(id, |writer| self.origins.remove_reference(writer));
             self.remove_from_totals(id)
         });
-        let (id, is_same) = self.table.put(held, key, item);
+        let (id, is_same) = self.table.put(held, key, item, ends_at);
         self.hide_from_scans(id);
         self.table.for_each_writer(id, |writer| self.origins.add_reference(writer));
         self.note_latest(id, held.is_some());
@@ -40,16 +57,35 @@ impl Store {
         for dot in dots_before.iter().filter(|dot| dots.binary_search(dot).is_err()) {
             self.note_superseded(*dot, id);
         }
-        for end in self.table.expiries(id) {
-            self.schedule.add(end, id);
-        }
-        if let Some(writer) = self.table.ephemeral_writer(id) {
-            self.ephemeral.add(writer, id);
-        }
+        self.schedule_row(id);
         self.add_to_totals(id, before, is_same);
         self.note_event(id, version, KeyEvent::Deleted);
         self.note_changed(id);
         id
+    }
+
+    /// Builds the derived data for a table that has been filled from saved records.
+    ///
+    /// The records come in the order of their keys. So the logs and the queues are sorted once, because inserting each
+    /// entry at a random place would take most of a restart.
+    pub(crate) fn index_restored(&mut self) {
+        let (mut writes, mut tombstones) = (Vec::new(), Vec::new());
+        for id in (0..self.table.capacity()).map(RowId) {
+            self.table.for_each_writer(id, |writer| self.origins.add_reference(writer));
+            writes.extend(self.sorted_dots(id).into_iter().map(|dot| (dot.number, dot.writer, id)));
+            self.schedule_row(id);
+            if self.counted_version(id).is_some() {
+                self.note_latest(id, false);
+                self.add_to_totals(id, None, false);
+            } else {
+                tombstones.push(id);
+            }
+        }
+        writes.sort_unstable_by_key(|&(number, ..)| number);
+        for (number, writer, id) in writes {
+            self.index_dot(Dot { writer, number }, id);
+        }
+        self.queue_restored(&tombstones);
     }
 
     /// Returns an item's dots, sorted and deduplicated. Sorting allows a binary search, as a counter may have
@@ -78,12 +114,21 @@ impl Store {
     /// value has not changed.
     fn add_to_totals(&mut self, id: RowId, before: Option<CountedItem>, is_same: bool) {
         let version = self.counted_version(id);
+        match (before, version) {
+            (None, Some(_)) => self.live.all.insert(id),
+            (Some(_), None) => self.live.remove(id),
+            _ => {}
+        }
+        if let Some(entry) = self.expired_value(id) {
+            self.collector.expired_values.insert(entry);
+        }
         if let Some(version) = version {
-            self.live += 1;
             self.live_bytes += self.table.cost(id);
             self.digest.add(self.table.key(id).unwrap_or_default(), version);
         } else if !self.is_hidden(id) {
-            self.collector.add(self.tombstone(id), self.table.cost(id), self.now.steady_ms);
+            // A key can expire long before its end, for example at a member that has joined shortly before the expiry.
+            let since = self.table.ends_at(id).min(RunningSecond::from_ms(self.running_time.ms()));
+            self.collector.add(self.tombstone(id), self.table.cost(id), since);
         }
         let entry = version.map(|_| self.counted(id));
         self.count_element(id, before, entry, is_same);
@@ -114,6 +159,9 @@ impl Store {
         change(self);
         for ((&id, version), before) in ids.iter().zip(versions).zip(before) {
             self.add_to_totals(id, before, false);
+            if before.is_none() {
+                self.live.note_revival(id);
+            }
             self.note_event(id, version, gone);
         }
     }
@@ -148,6 +196,7 @@ impl Store {
         self.scan_before_change(id);
         self.note_forgotten(id);
         let before = self.remove_from_totals(id);
+        self.live.remove(id);
         self.count_element(id, before, None, false);
         self.unschedule(id);
         self.table.for_each_writer(id, |writer| self.origins.remove_reference(writer));
@@ -156,6 +205,15 @@ impl Store {
         self.removed.extend(key.map(Bytes::copy_from_slice));
         self.table.remove(id);
         dots.into_iter().for_each(|dot| self.note_superseded(dot, id));
+    }
+
+    fn schedule_row(&mut self, id: RowId) {
+        for end in self.table.expiries(id) {
+            self.schedule.add(end, id);
+        }
+        if let Some(writer) = self.table.ephemeral_writer(id) {
+            self.ephemeral.add(writer, id);
+        }
     }
 
     fn unschedule(&mut self, id: RowId) {
@@ -188,13 +246,15 @@ impl Store {
     /// counted. The caller must pass that to [`add_to_totals`](Self::add_to_totals) or to
     /// [`count_element`](Self::count_element).
     fn remove_from_totals(&mut self, id: RowId) -> Option<CountedItem> {
+        if let Some(entry) = self.expired_value(id) {
+            self.collector.expired_values.remove(&entry);
+        }
         let Some(version) = self.counted_version(id) else {
             if !self.is_hidden(id) {
                 self.collector.remove(self.tombstone(id), self.table.cost(id));
             }
             return None;
         };
-        self.live -= 1;
         self.live_bytes -= self.table.cost(id);
         self.digest.remove(self.table.key(id).unwrap_or_default(), version);
         Some(self.counted(id))

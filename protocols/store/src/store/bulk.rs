@@ -20,7 +20,7 @@ use bytes::Bytes;
 
 use super::{Now, Store, WriteError, check};
 use crate::element::{CollectionKind, Content, Element};
-use crate::item::{Item, VisibleValue, score_bits};
+use crate::item::{DeleteCause, Item, VisibleValue, score_bits};
 use crate::log::RowId;
 use crate::origin::{Origins, Stamp};
 use crate::row_set::RowSet;
@@ -74,6 +74,15 @@ impl Store {
 
     /// Deletes all elements of a key that are known here.
     pub fn remove_elements(&mut self, now: Now, key: &[u8]) {
+        self.delete_elements(now, key, DeleteCause::Ordinary);
+    }
+
+    /// Like [`remove_elements`](Self::remove_elements), but the tombstones count as those of an [eviction](Self::evict).
+    pub fn evict_elements(&mut self, now: Now, key: &[u8]) {
+        self.delete_elements(now, key, DeleteCause::EvictedElement);
+    }
+
+    fn delete_elements(&mut self, now: Now, key: &[u8], cause: DeleteCause) {
         self.pass_time(now);
         for kind in CollectionKind::ALL {
             let owner = self.table.owner(kind, key);
@@ -85,7 +94,7 @@ impl Store {
             self.collections.remove(owner);
             if are_coming || !rows.is_empty() {
                 self.note_bulk(key, KeyEvent::Deleted);
-                self.begin_bulk(owner, rows, Action::Delete);
+                self.begin_bulk(owner, rows, Action::Delete(cause));
             }
         }
     }
@@ -112,7 +121,7 @@ impl Store {
             }
         }
         self.note_bulk(key, KeyEvent::Set);
-        self.begin_bulk(owner, rows, Action::Delete);
+        self.begin_bulk(owner, rows, Action::Delete(DeleteCause::Ordinary));
     }
 
     /// Deletes the members of a sorted set in a range of ranks.
@@ -128,7 +137,7 @@ impl Store {
         }
         let rows = self.discount_ranks(owner, ranks);
         self.note_bulk(key, KeyEvent::Set);
-        self.begin_bulk(owner, rows, Action::Delete);
+        self.begin_bulk(owner, rows, Action::Delete(DeleteCause::Ordinary));
     }
 
     /// Sets the expiry of all elements of a key in milliseconds since the Unix epoch, or removes it with `None`.
@@ -221,7 +230,7 @@ impl Store {
         let is_copy = matches!(write.action, Action::Copy(_));
         let writes = self.bulk.writes.entry(owner).or_default();
         match write.action {
-            Action::Delete => self.bulk.pending_delete_bytes += write.rows.len() * cost,
+            Action::Delete(_) => self.bulk.pending_delete_bytes += write.rows.len() * cost,
             // Update the earlier expiry writes that are still pending, or their elements could expire before the new
             // write reaches them. Each write keeps its `clock_ms`, which decides which elements were live when it
             // began.
@@ -317,11 +326,11 @@ impl Store {
         let events = self.events.take();
         let stamp = Stamp { at: write.at, writer: Origins::OWN };
         match &write.action {
-            Action::Delete => {
+            Action::Delete(reason) => {
                 self.bulk.pending_delete_bytes =
                     self.bulk.pending_delete_bytes.saturating_sub(write.cost);
                 if item.value_at(write.clock_ms) != VisibleValue::Nothing {
-                    item.delete_known(stamp, self.next().1, &self.origins);
+                    item.delete_known(stamp, self.next().1, *reason, &self.origins);
                     self.replace(Some(id), &key, item);
                 }
             }

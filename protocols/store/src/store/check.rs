@@ -113,13 +113,19 @@ impl Store {
         self.settle(key);
         let row = self.table.find(key);
         let held = row.and_then(|row| self.table.item(row)).unwrap_or_default();
+        let is_shown_there = item.visible_since(self.now.wall_ms).is_some();
         let mut joined = held.clone();
         joined.join(item, &self.origins);
         let hash = |item: &Item| item.visible_hash(key, self.now.wall_ms, &self.origins);
         // Members drop tombstones at different times, so a difference that readers cannot see needs no repair.
         if hash(&joined) != hash(&held) && self.admits(key, &joined, row) {
-            self.put(key, joined);
+            let row = self.put(key, joined);
+            self.live.note_revival(row);
             self.repairs += 1;
+        } else if is_shown_there && held.stripped().is_some() && self.admits(key, &joined, row) {
+            // The member has missed an expiry. Release 0.1.6 accepts that expiry only together with the value's bytes, so
+            // we hold the bytes again for the member's next repair.
+            self.put(key, joined);
         }
     }
 }

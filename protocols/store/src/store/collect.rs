@@ -1,8 +1,8 @@
 //! Garbage collection of tombstones.
 //!
 //! A store drops a tombstone for two reasons: it has held the tombstone for longer than the *tombstone time*, or the
-//! tombstones exceed their *budget* of memory. Neither rule depends on other members. The time is measured on the
-//! steady clock, so a wrong wall clock cannot shorten it, and a restart only makes the store keep a tombstone longer.
+//! tombstones exceed their *budget* of memory. Neither rule depends on other members. The time is the store's
+//! [running time](crate::running_time), so a wrong wall clock cannot shorten it, and a restart does not reset it.
 //!
 //! The store records each dropped tombstone in its [floor](crate::floor). Suppose that C returns to A with a version
 //! vector below A's floor. C may then hold keys whose tombstones are gone, and finds those keys by fetching the list of
@@ -10,7 +10,10 @@
 
 use super::Store;
 use crate::log::RowId;
+use crate::origin::{Dot, Origins};
+use crate::running_time::RunningSecond;
 use crate::state::collector::{Queue, Tombstone};
+use crate::table::Table;
 
 /// Default length of the longest partition after which a delete still wins over an older write: one day.
 pub const TOMBSTONE_TIME_MS: u64 = 24 * 3_600_000;
@@ -30,8 +33,9 @@ impl Store {
 
     /// Sets the maximum memory of tombstones in bytes. The default is an eighth of the store's limit.
     ///
-    /// The budget comes on top of that limit. If the budget is too small for the tombstone time, the store drops
-    /// expired keys first and then the oldest deletes, and [`covered_time_ms`](Self::covered_time_ms) falls.
+    /// The budget comes on top of that limit. Deletes have half of it, and evictions and expiries a quarter each, but
+    /// each kind may use the room that the others leave free. If the budget is too small for the tombstone time, the
+    /// oldest tombstones of a kind that exceeds its share go, and [`covered_time_ms`](Self::covered_time_ms) falls.
     pub const fn set_tombstone_budget(&mut self, bytes: usize) {
         self.collector.budget = bytes;
     }
@@ -62,43 +66,44 @@ impl Store {
 
     /// Returns the place of an item in the queues of tombstones. The item must have no value.
     pub(super) fn tombstone(&self, row: RowId) -> Tombstone {
-        // If the item would have a value at the beginning of time, only an expiry has made it a tombstone.
-        if self.table.visible_version(row, 0, &self.origins).is_some() {
-            Tombstone { queue: Queue::Expired, at: self.table.expires(row, 0), row }
-        } else {
-            Tombstone {
-                queue: Queue::Deleted,
-                at: self.table.last_time(row, &self.origins).bits(),
-                row,
-            }
-        }
+        place_tombstone(row, &self.table, &self.origins)
     }
 
     /// Drops a limited number of tombstones that are too old or too many. Returns whether there may be more.
     pub(crate) fn collect(&mut self) -> bool {
-        let steady_ms = self.now.steady_ms;
-        self.collector.started_at.get_or_insert(steady_ms);
+        self.running_time.observe_wall_clock(self.now.wall_ms, self.kept_ms());
         self.revisit_gaps();
-        let kept_ms = self.kept_ms();
         for _ in 0..DROPPED_MAX {
-            let first = |queue| self.collector.first(queue, steady_ms);
-            let mut oldest = [Queue::Expired, Queue::Deleted].into_iter().filter_map(first);
-            // A clock that was ahead leaves timestamps in the future. Such a tombstone overrules writes that have not
-            // even been made yet, so it must stay at all members until the wall clock has passed it too.
-            let stamp_age_ms = |row| {
-                self.now.wall_ms.saturating_sub(self.table.last_time(row, &self.origins).ms())
-            };
-            match oldest
-                .find(|&(tombstone, held_ms)| held_ms.min(stamp_age_ms(tombstone.row)) > kept_ms)
-            {
+            let queues = [Queue::Expired, Queue::Evicted, Queue::Deleted];
+            let mut oldest = queues.into_iter().filter_map(|queue| self.collector.first(queue));
+            match oldest.find(|&(tombstone, since)| self.is_old_enough(tombstone, since)) {
                 Some((tombstone, _)) if self.has_write_beyond_gap(tombstone.row) => {
-                    self.collector.move_to(tombstone, Queue::BeyondGap);
+                    self.collector.move_to(
+                        tombstone,
+                        self.table.cost(tombstone.row),
+                        Queue::BeyondGap,
+                    );
                 }
-                Some((tombstone, held_ms)) => self.drop_tombstone(tombstone.row, held_ms),
+                Some((tombstone, since)) => self.drop_tombstone(tombstone.row, since),
                 None => return self.enforce_budget(),
             }
         }
         true
+    }
+
+    fn is_old_enough(&self, Tombstone { queue, at, row }: Tombstone, since: RunningSecond) -> bool {
+        // If a key has expired before its end, only this process knows when. Each restart would reset that age, so
+        // the horizon dates such a key too.
+        let has_expired_long_ago = queue == Queue::Expired
+            && since < self.table.ends_at(row)
+            && at <= self.running_time.horizon_ms();
+        // A clock that was ahead leaves timestamps in the future. Such a tombstone overrules writes that have not even
+        // been made yet, so it must stay at all members until the wall clock has passed it too.
+        let stamp_age_ms =
+            self.now.wall_ms.saturating_sub(self.table.last_time(row, &self.origins).ms());
+        let kept_ms = self.kept_ms();
+        (self.running_time.ms_since(since) > kept_ms || has_expired_long_ago)
+            && stamp_age_ms > kept_ms
     }
 
     /// Returns the time for which a tombstone is kept, in milliseconds.
@@ -111,13 +116,8 @@ impl Store {
     /// Every write calls this method first, because a burst of deletes could outrun the periodic collection.
     pub(super) fn enforce_budget(&mut self) -> bool {
         for _ in 0..DROPPED_MAX {
-            if self.collector.bytes() <= self.collector.budget {
-                return false;
-            }
-            let first = |queue| self.collector.first(queue, self.now.steady_ms);
-            let queues = [Queue::Expired, Queue::BeyondGap, Queue::Deleted];
-            let Some((tombstone, held_ms)) = queues.into_iter().find_map(first) else { break };
-            self.drop_tombstone(tombstone.row, held_ms);
+            let Some((tombstone, since)) = self.collector.next_over_budget() else { return false };
+            self.drop_tombstone(tombstone.row, since);
         }
         true
     }
@@ -127,34 +127,58 @@ impl Store {
         for _ in 0..REVISITED_MAX {
             let Some(tombstone) = self.collector.next_beyond_gap() else { return };
             if !self.has_write_beyond_gap(tombstone.row) {
-                self.collector.move_to(tombstone, self.tombstone(tombstone.row).queue);
+                let queue = self.tombstone(tombstone.row).queue;
+                self.collector.move_to(tombstone, self.table.cost(tombstone.row), queue);
             }
         }
     }
 
     fn has_write_beyond_gap(&self, row: RowId) -> bool {
-        let mut dots = self.table.dots(row).into_iter();
-        dots.any(|dot| dot.number > self.origins.get(dot.writer).received.frontier())
+        self.table.dots(row).into_iter().any(|dot| self.is_beyond_gap(dot))
     }
 
-    fn drop_tombstone(&mut self, row: RowId, held_ms: u64) {
-        let Tombstone { queue, at, .. } = self.tombstone(row);
+    pub(super) fn is_beyond_gap(&self, dot: Dot) -> bool {
+        dot.number > self.origins.get(dot.writer).received.frontier()
+    }
+
+    /// Records writes that are about to be dropped. `expired_at` is their expiry, or 0 if they were deleted.
+    pub(super) fn raise_floor(&mut self, dots: impl IntoIterator<Item = Dot>, expired_at: u64) {
         let floor = &mut self.collector.floor;
-        for dot in self.table.dots(row) {
+        for dot in dots {
             let known = self.origins.get(dot.writer);
             // The ledger counts as a part of the floor.
             if dot.number > known.retired {
                 floor.writes.raise(known.id, dot.number);
             }
         }
-        if queue == Queue::Expired {
-            floor.expired_until_ms = floor.expired_until_ms.max(at);
-        }
-        // An expired key counts here too, because its value may have replaced a tombstone. Timestamps follow the clock
-        // that is furthest ahead, but no write is later than its arrival here.
-        let written_ms = self.table.last_time(row, &self.origins).ms();
-        let written_ms = written_ms.min(self.now.wall_ms.saturating_sub(held_ms));
+        floor.expired_until_ms = floor.expired_until_ms.max(expired_at);
+    }
+
+    fn drop_tombstone(&mut self, row: RowId, since: RunningSecond) {
+        self.raise_floor(self.table.dots(row), self.table.expired_at(row).unwrap_or(0));
+        // An expired or evicted key counts here too, because its value may have replaced a tombstone. Timestamps follow
+        // the clock that is furthest ahead, but no write is later than its arrival here.
+        let arrived_ms = self.now.wall_ms.saturating_sub(self.running_time.ms_since(since));
+        let written_ms = self.table.last_time(row, &self.origins).ms().min(arrived_ms);
+        let floor = &mut self.collector.floor;
         floor.deleted_until_ms = floor.deleted_until_ms.max(written_ms);
         self.forget(row);
     }
+
+    /// Queues the tombstones of a restored table.
+    pub(super) fn queue_restored(&mut self, rows: &[RowId]) {
+        let Self { collector, table, origins, .. } = self;
+        let now = RunningSecond::from_ms(self.running_time.ms());
+        collector.add_all(rows.iter().map(|&row| {
+            (place_tombstone(row, table, origins), table.cost(row), table.ends_at(row).min(now))
+        }));
+    }
+}
+
+fn place_tombstone(row: RowId, table: &Table, origins: &Origins) -> Tombstone {
+    if let Some(at) = table.expired_at(row) {
+        return Tombstone { queue: Queue::Expired, at, row };
+    }
+    let queue = if table.is_evicted(row) { Queue::Evicted } else { Queue::Deleted };
+    Tombstone { queue, at: table.last_time(row, origins).bits(), row }
 }

@@ -33,16 +33,25 @@ impl Store {
     #[must_use]
     pub fn random_key(&self, random: u64, must_end: bool) -> Option<(Bytes, u64)> {
         let capacity = u64::from(self.table.capacity().max(1));
-        let is_it =
-            |&id: &RowId| self.is_live(id) && !(must_end && self.table.expiries(id).is_empty());
+        let is_it = |&id: &RowId| {
+            self.live.all.contains(id)
+                && self.is_live(id)
+                && !(must_end && self.table.expiries(id).next().is_none())
+        };
         // Try several starting points, because the table may contain long runs of tombstones.
         let found = (0..STARTS).find_map(|start| {
             let first = u32::try_from(hash_numbers([random, start, 0, 0]) % capacity).unwrap_or(0);
             (first..self.table.capacity()).take(SEARCHED).map(RowId).find(is_it)
         });
         let id = found.or_else(|| {
-            let any = || (0..self.table.capacity()).map(RowId).find(is_it);
-            if must_end { self.next_end() } else { any() }
+            if must_end {
+                return self.next_end();
+            }
+            let rank = usize::try_from(random % self.live.all.len().max(1) as u64).unwrap_or(0);
+            let first = self.live.all.nth(rank).unwrap_or(RowId(0));
+            self.candidate_rows(first)
+                .chain(self.candidate_rows(RowId(0)))
+                .find(|&id| self.is_live(id))
         })?;
         let written_at = self.table.written_at(id, &self.origins);
         Some((self.owner(id)?, written_at.map_or(0, Hlc::ms)))
@@ -55,7 +64,7 @@ impl Store {
     }
 
     fn next_end(&self) -> Option<RowId> {
-        // Tombstones may still have parts with an expiry.
+        // The schedule also has the ephemeral keys that are hidden.
         self.schedule.after(self.now.wall_ms).find(|&id| self.is_live(id))
     }
 
@@ -64,6 +73,8 @@ impl Store {
     }
 
     /// Deletes the known value of a key. Concurrent writes of other nodes survive. `None` if the key has no value.
+    ///
+    /// Evictions have their own share of the [budget](Self::set_tombstone_budget), apart from that of deletes.
     pub fn evict(&mut self, now: Now, key: &[u8]) -> Option<WriteReceipt> {
         self.pass_time(now);
         let id = self.table.find(key).filter(|&id| self.is_live(id))?;

@@ -6,9 +6,9 @@ use thiserror::Error;
 use super::format::{
     ACCEPTS_HANDOFF, ACK, ACK_REQUEST, BATCH, BATCH_REQUEST, CHECK_REQUEST, COMPLETE_SUMMARY,
     CURRENT_WRITES, CURRENT_WRITES_REQUEST, DELETED_UNTIL_ID, DIGESTS, EXPIRED_UNTIL_ID, FORMAT,
-    HAS_BYTES, HAS_DEL, HAS_SET, HAS_SLOTS, IS_EPHEMERAL, IS_LEAVING, IS_REPLY, LEDGER_ID,
-    LEDGER_PAGE, LEDGER_REQUEST, NEWS, RECENT_SUMMARY, REPAIR_PAGE, REPAIR_REQUEST, REPLY_SUMMARY,
-    STATUS, SUMMARY, WANTS_REPLY,
+    HAS_BYTES, HAS_DEL, HAS_SET, HAS_SLOTS, IS_EPHEMERAL, IS_LEAVING, IS_REPLY, IS_STRIPPED,
+    LEDGER_ID, LEDGER_PAGE, LEDGER_REQUEST, LONG_AGO_MS, NEWS, READS_STRIPPED, RECENT_SUMMARY,
+    REPAIR_PAGE, REPAIR_REQUEST, REPLY_SUMMARY, SAVED_RECORD, STATUS, SUMMARY, WANTS_REPLY,
 };
 use super::message::{
     Batch, BatchRequest, BucketSet, CheckRequest, CurrentWrites, Digests, DirectMessage,
@@ -19,6 +19,7 @@ use crate::floor::Floor;
 use crate::hlc::Hlc;
 use crate::item::{CounterSlot, Expiry, Item, LastDelete, LastSet};
 use crate::origin::{Dot, Origin, OriginId, OriginIndex, Origins, Stamp};
+use crate::running_time::RunningSecond;
 use crate::state::scan::BUCKETS;
 use crate::store::{KEY_LEN_MAX, VALUE_LEN_MAX};
 use crate::vector::VersionVector;
@@ -70,6 +71,25 @@ pub(crate) fn decode(input: &Bytes, origins: &mut Origins) -> Result<Message, Wi
     if reader.input.is_empty() { Ok(message) } else { Err(WireError::Trailing) }
 }
 
+/// Decodes a saved record, and returns it with the end of its item. New origins are added to `origins`.
+pub(crate) fn decode_saved(
+    input: Bytes,
+    origins: &mut Origins,
+) -> Result<(Record, RunningSecond), WireError> {
+    let mut reader = MessageReader { input };
+    if reader.byte()? != SAVED_RECORD {
+        return Err(WireError::Unknown);
+    }
+    let ends_at = reader.number()?.try_into().map_err(|_| WireError::Impossible("age"))?;
+    let named = reader.origins(origins)?;
+    let flags = reader.byte()?;
+    let item = reader.item(flags, &named)?;
+    if !(1..=KEY_LEN_MAX).contains(&reader.input.len()) {
+        return Err(WireError::Impossible("key"));
+    }
+    Ok(((reader.input, item), RunningSecond(ends_at)))
+}
+
 /// The first origin that a batch names.
 pub(crate) fn first_origin(batch: &Bytes) -> Result<Origin, WireError> {
     let mut reader = MessageReader { input: batch.clone() };
@@ -96,20 +116,12 @@ struct MessageReader {
 }
 
 impl MessageReader {
-    fn take(&mut self, len: usize) -> Result<Bytes, WireError> {
-        if len > self.input.len() {
-            return Err(WireError::Truncated);
-        }
-        Ok(self.input.split_to(len))
-    }
-
     fn byte(&mut self) -> Result<u8, WireError> {
         self.input.try_get_u8().map_err(|_| WireError::Truncated)
     }
 
     fn word(&mut self) -> Result<u64, WireError> {
-        let bytes = self.take(8)?;
-        Ok(bytes.iter().fold(0, |word, &byte| word << 8 | u64::from(byte)))
+        self.input.try_get_u64().map_err(|_| WireError::Truncated)
     }
 
     fn number(&mut self) -> Result<u64, WireError> {
@@ -129,11 +141,17 @@ impl MessageReader {
     }
 
     fn bytes(&mut self, len_max: usize, what: &'static str) -> Result<Bytes, WireError> {
+        let len = self.length(len_max, what)?;
+        Ok(self.input.split_to(len))
+    }
+
+    /// Reads the length of a field, and checks that the input has that many bytes.
+    fn length(&mut self, len_max: usize, what: &'static str) -> Result<usize, WireError> {
         let len = usize::try_from(self.number()?).unwrap_or(usize::MAX);
         if len > len_max {
             return Err(WireError::Impossible(what));
         }
-        self.take(len)
+        if len <= self.input.len() { Ok(len) } else { Err(WireError::Truncated) }
     }
 
     /// Number of a write, at most [`NUMBER_MAX`].
@@ -177,11 +195,7 @@ impl MessageReader {
         &mut self,
         origins: &mut Origins,
     ) -> Result<(Vec<Record>, Vec<OriginIndex>), WireError> {
-        let mut named = Vec::new();
-        for _ in 0..self.number()? {
-            let origin = self.origin()?;
-            named.push(origins.intern(&origin).ok_or(WireError::TooManyOrigins)?);
-        }
+        let named = self.origins(origins)?;
         let mut records = Vec::new();
         for _ in 0..self.number()? {
             records.push(self.record(&named)?);
@@ -189,32 +203,53 @@ impl MessageReader {
         Ok((records, named))
     }
 
+    fn origins(&mut self, origins: &mut Origins) -> Result<Vec<OriginIndex>, WireError> {
+        let mut named = Vec::new();
+        for _ in 0..self.number()? {
+            let origin = self.origin()?;
+            named.push(origins.intern(&origin).ok_or(WireError::TooManyOrigins)?);
+        }
+        Ok(named)
+    }
+
     fn origin(&mut self) -> Result<Origin, WireError> {
-        let name = self.bytes(NAME_LEN_MAX, "name")?;
-        Ok(Origin { name: name[..].into(), generation: self.number()? })
+        let len = self.length(NAME_LEN_MAX, "name")?;
+        let name = self.input[..len].into();
+        self.input.advance(len);
+        Ok(Origin { name, generation: self.number()? })
     }
 
     fn record(&mut self, named: &[OriginIndex]) -> Result<Record, WireError> {
         let flags = self.byte()?;
-        let has = |flag| flags & flag != 0;
         let key = self.bytes(KEY_LEN_MAX, "key")?;
         if key.is_empty() {
             return Err(WireError::Impossible("key"));
         }
+        Ok((key, self.item(flags, named)?))
+    }
+
+    fn item(&mut self, flags: u8, named: &[OriginIndex]) -> Result<Item, WireError> {
+        let has = |flag| flags & flag != 0;
         let mut item = Item::default();
         if has(HAS_SET) {
             let (stamp, number) = self.write(named)?;
-            let end = self.end(stamp, named)?;
-            let bytes = has(HAS_BYTES).then(|| self.bytes(VALUE_LEN_MAX, "value")).transpose()?;
+            let end =
+                if has(IS_STRIPPED) { self.stripped_end(named)? } else { self.end(stamp, named)? };
+            let mut bytes =
+                has(HAS_BYTES).then(|| self.bytes(VALUE_LEN_MAX, "value")).transpose()?;
+            // A stripped value has lost its flag if release 0.1.6 has passed it on.
+            bytes.take_if(|bytes| {
+                bytes.is_empty() && (has(IS_STRIPPED) || end.expires == LONG_AGO_MS)
+            });
             let is_ephemeral = has(IS_EPHEMERAL);
             item.set = Some(LastSet { stamp, number, end, is_ephemeral, bytes });
         }
         if has(HAS_DEL) {
             let (stamp, number) = self.write(named)?;
             item.del = Some(LastDelete { stamp, number });
-        } else if let Some(set) = item.set.as_ref().filter(|set| set.bytes.is_none()) {
+        } else if let Some(set) = item.set.as_ref().filter(|_| !has(HAS_BYTES)) {
             // Releases up to 0.1.5 could drop a delete and keep the rest of the deleted value. Without a delete, that
-            // rest would count as a live key.
+            // rest would count as a stripped value.
             item.del = Some(LastDelete { stamp: set.stamp, number: 0 });
         }
         if has(HAS_SLOTS) {
@@ -227,7 +262,7 @@ impl MessageReader {
                 return Err(WireError::Impossible("counter"));
             }
         }
-        Ok((key, item))
+        Ok(item)
     }
 
     fn slot(&mut self, named: &[OriginIndex]) -> Result<CounterSlot, WireError> {
@@ -244,6 +279,12 @@ impl MessageReader {
         let expires = self.number()?;
         let has_stamp = self.write_number()? > 0;
         let (stamp, number) = if has_stamp { self.write(named)? } else { (began, 0) };
+        Ok(Expiry { expires, stamp, number })
+    }
+
+    fn stripped_end(&mut self, named: &[OriginIndex]) -> Result<Expiry, WireError> {
+        let (_long_ago, expires) = (self.number()?, self.number()?);
+        let (stamp, number) = self.write(named)?;
         Ok(Expiry { expires, stamp, number })
     }
 
@@ -315,6 +356,7 @@ impl MessageReader {
             wants_reply: flags & WANTS_REPLY != 0,
             is_reply: flags & IS_REPLY != 0,
             role: HandoffRole::from_flags(flags),
+            needs_expired_values: flags & READS_STRIPPED == 0,
             wall_ms,
             out_of_order,
             vector,

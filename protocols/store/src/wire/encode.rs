@@ -8,8 +8,9 @@ use super::format::{
     ACCEPTS_HANDOFF, ACK, ACK_REQUEST, ANNOUNCES_LEAVING, BATCH, BATCH_REQUEST, CHECK_REQUEST,
     COMPLETE_SUMMARY, CURRENT_WRITES, CURRENT_WRITES_REQUEST, DELETED_UNTIL_ID, DIGESTS,
     EXPIRED_UNTIL_ID, FORMAT, HAS_BYTES, HAS_DEL, HAS_SET, HAS_SLOTS, IS_EPHEMERAL, IS_LEAVING,
-    IS_REPLY, LEDGER_ID, LEDGER_PAGE, LEDGER_REQUEST, NEWS, READS_CHECKS, READS_SUMMARIES,
-    RECENT_SUMMARY, REPAIR_PAGE, REPAIR_REQUEST, REPLY_SUMMARY, STATUS, SUMMARY, WANTS_REPLY,
+    IS_REPLY, IS_STRIPPED, LEDGER_ID, LEDGER_PAGE, LEDGER_REQUEST, LONG_AGO_MS, NEWS, READS_CHECKS,
+    READS_STRIPPED, READS_SUMMARIES, RECENT_SUMMARY, REPAIR_PAGE, REPAIR_REQUEST, REPLY_SUMMARY,
+    SAVED_RECORD, STATUS, SUMMARY, WANTS_REPLY,
 };
 use super::message::{
     BatchEnd, BatchRequest, CheckRequest, CurrentWrites, Digests, HandoffRole, LedgerPage,
@@ -18,6 +19,7 @@ use super::message::{
 use crate::hlc::Hlc;
 use crate::item::{CounterSlot, Expiry, Item};
 use crate::origin::{OriginId, OriginIndex, Origins, Stamp};
+use crate::running_time::RunningSecond;
 use crate::vector::VersionVector;
 
 /// Number of origins up to which a linear search is faster than a map.
@@ -41,7 +43,14 @@ impl RecordEncoder {
         self.count += 1;
         self.body
             .reserve(key.len() + item.value_len() + (1 + item.slots.len()) * PART_LEN_ESTIMATE);
+        self.put_flags(item);
+        put_bytes(&mut self.body, key);
+        self.put_parts(item);
+    }
+
+    fn put_flags(&mut self, item: &Item) {
         let flags = [
+            (item.stripped().is_some(), HAS_BYTES | IS_STRIPPED),
             (item.set.is_some(), HAS_SET),
             (item.set.as_ref().is_some_and(|set| set.bytes.is_some()), HAS_BYTES),
             (item.set.as_ref().is_some_and(|set| set.is_ephemeral), IS_EPHEMERAL),
@@ -49,8 +58,16 @@ impl RecordEncoder {
             (!item.slots.is_empty(), HAS_SLOTS),
         ];
         self.body.push(flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).sum());
-        put_bytes(&mut self.body, key);
-        if let Some(set) = &item.set {
+    }
+
+    fn put_parts(&mut self, item: &Item) {
+        if let Some(set) = item.stripped() {
+            self.put_stamp(set.stamp, set.number);
+            put_number(&mut self.body, LONG_AGO_MS);
+            put_number(&mut self.body, set.end.expires.clamp(LONG_AGO_MS, Hlc::MS_MAX));
+            self.put_stamp(set.end.stamp, set.end.number);
+            put_bytes(&mut self.body, &[]);
+        } else if let Some(set) = &item.set {
             self.put_stamp(set.stamp, set.number);
             self.put_expiry(set.end);
             set.bytes.iter().for_each(|bytes| put_bytes(&mut self.body, bytes));
@@ -109,7 +126,7 @@ impl RecordEncoder {
     }
 
     /// Removes all records and keeps the memory.
-    pub(crate) fn clear(&mut self) {
+    fn clear(&mut self) {
         self.count = 0;
         self.body.clear();
         self.named.clear();
@@ -125,13 +142,17 @@ impl RecordEncoder {
         self.count == 0
     }
 
-    fn finish(&self, out: &mut Vec<u8>, origins: &Origins) {
+    fn put_origins(&self, out: &mut Vec<u8>, origins: &Origins) {
         put_number(out, self.named.len() as u64);
         for &writer in &self.named {
             let origin = &origins.get(writer).origin;
             put_bytes(out, &origin.name);
             put_number(out, origin.generation);
         }
+    }
+
+    fn finish(&self, out: &mut Vec<u8>, origins: &Origins) {
+        self.put_origins(out, origins);
         put_number(out, self.count);
         out.extend_from_slice(&self.body);
     }
@@ -139,14 +160,26 @@ impl RecordEncoder {
 
 pub(crate) fn encode_news(records: &RecordEncoder, origins: &Origins) -> Bytes {
     let mut out = Vec::with_capacity(records.len() + PART_LEN_ESTIMATE);
-    append_news(&mut out, records, origins);
+    out.extend([FORMAT, NEWS]);
+    records.finish(&mut out, origins);
     out.into()
 }
 
-/// Appends a message with new writes.
-pub(crate) fn append_news(out: &mut Vec<u8>, records: &RecordEncoder, origins: &Origins) {
-    out.extend([FORMAT, NEWS]);
-    records.finish(out, origins);
+/// Appends a saved record. The encoder `scratch` only lends its memory.
+pub(crate) fn append_saved(
+    out: &mut Vec<u8>,
+    scratch: &mut RecordEncoder,
+    (key, item, ends_at): (&[u8], &Item, RunningSecond),
+    origins: &Origins,
+) {
+    scratch.clear();
+    scratch.put_flags(item);
+    scratch.put_parts(item);
+    out.push(SAVED_RECORD);
+    put_number(out, ends_at.0.into());
+    scratch.put_origins(out, origins);
+    out.extend_from_slice(&scratch.body);
+    out.extend_from_slice(key);
 }
 
 fn start_message(kind: u8, from: &[u8]) -> Vec<u8> {
@@ -169,7 +202,14 @@ pub(crate) fn encode_status(from: &[u8], have: &ReplicaStatus) -> Bytes {
     let mut out = start_message(STATUS, from);
     let wants_reply = if have.wants_reply { WANTS_REPLY } else { 0 };
     let is_reply = if have.is_reply { IS_REPLY } else { 0 };
-    out.push(READS_SUMMARIES | READS_CHECKS | wants_reply | is_reply | have.role.to_flags());
+    out.push(
+        READS_SUMMARIES
+            | READS_CHECKS
+            | READS_STRIPPED
+            | wants_reply
+            | is_reply
+            | have.role.to_flags(),
+    );
     put_number(&mut out, have.wall_ms);
     out.extend_from_slice(&have.out_of_order.to_be_bytes());
     put_short_vector(&mut out, &have.vector, have.ledger);

@@ -5,6 +5,9 @@ use crate::origin::OriginId;
 /// First byte of every message. [Plain entries](crate::plain) begin with 1.
 pub const FORMAT: u8 = 2;
 
+/// First byte of a saved record. Up to release 0.1.6, a saved record was a message with new writes.
+pub(crate) const SAVED_RECORD: u8 = 3;
+
 /// Types of messages.
 pub(super) const NEWS: u8 = 1;
 pub(super) const STATUS: u8 = 2;
@@ -39,6 +42,7 @@ pub(super) const ANNOUNCES_LEAVING: u8 = 1 << 3;
 pub(super) const IS_LEAVING: u8 = 1 << 4;
 pub(super) const ACCEPTS_HANDOFF: u8 = 1 << 5;
 pub(super) const READS_CHECKS: u8 = 1 << 6;
+pub(super) const READS_STRIPPED: u8 = 1 << 7;
 
 /// Kinds of summaries.
 pub(super) const RECENT_SUMMARY: u8 = 0;
@@ -51,3 +55,7 @@ pub(super) const HAS_BYTES: u8 = 1 << 1;
 pub(super) const IS_EPHEMERAL: u8 = 1 << 2;
 pub(super) const HAS_DEL: u8 = 1 << 3;
 pub(super) const HAS_SLOTS: u8 = 1 << 4;
+pub(super) const IS_STRIPPED: u8 = 1 << 5;
+
+/// The expiry that release 0.1.6 reads for a stripped value. It has passed by any clock, and loses to the real expiry.
+pub(super) const LONG_AGO_MS: u64 = 1;

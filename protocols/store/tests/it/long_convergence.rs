@@ -2,6 +2,7 @@
 //!
 //! The contract has two parts. Whatever happens, all copies become equal. And if every disturbance ends within the
 //! tombstone time, the copies equal a model that keeps every tombstone, without a single repair by the self-check.
+//! That includes clocks which stay wrong for long enough that expired values lose their bytes.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -57,7 +58,7 @@ impl History {
         }
         self.writes += 1;
         let key = format!("k{}", world.rng.below(KEYS));
-        match world.rng.below(13) {
+        match world.rng.below(17) {
             0..5 => {
                 // Large values make a load take many batches.
                 let value =
@@ -78,10 +79,42 @@ impl History {
                 world.add(node, "counter", 1).unwrap();
                 self.counted += 1;
             }
+            10 => self.evict(node, &key),
+            11..14 => self.refresh_session(node),
             _ => self.write_unmodelled(node),
         }
         if self.world.rng.happens(80) {
             self.world.broadcast(node);
+        }
+    }
+
+    /// Evicts a key. That removes only the value which the node has, and no two values are equal.
+    fn evict(&mut self, node: usize, key: &str) {
+        let now = self.world.now(node);
+        let store = self.world.nodes[node].replica.store_mut();
+        store.pass_time(now);
+        if let Some(evicted) = store.get(key.as_bytes()) {
+            store.evict(now, key.as_bytes()).unwrap();
+            self.last.get_mut(key).unwrap().value.take_if(|(value, _)| *value == evicted);
+        }
+    }
+
+    /// Begins a session, or changes its expiry. A session is set only once, so the latest expiry decides.
+    fn refresh_session(&mut self, node: usize) {
+        let world = &mut self.world;
+        let key = format!("session-{}", self.writes / 30 + world.rng.below(3));
+        let ttl_ms = world.rng.choose(&[5_000, 40_000, 3 * MINUTE, HOUR]);
+        let (now, expires) = (world.now(node), Some(EPOCH_MS + world.now_ms + ttl_ms));
+        let receipt = if self.last.contains_key(&key) {
+            // A node without the value would apply the expiry later, with a timestamp that the model cannot know.
+            let store = world.nodes[node].replica.store_mut();
+            store.pass_time(now);
+            store.get(key.as_bytes()).and_then(|_| store.expire(now, key.as_bytes(), expires))
+        } else {
+            Some(world.set_until(node, &key, &key, expires))
+        };
+        if let Some(receipt) = receipt {
+            self.note(node, key.clone(), receipt, Some((key, expires)));
         }
     }
 
@@ -154,7 +187,14 @@ impl History {
     fn disturb(&mut self) {
         let count = self.world.nodes.len();
         let node = self.world.rng.index(count);
-        match self.world.rng.below(6) {
+        match self.world.rng.below(7) {
+            6 => {
+                // These clocks jump while their nodes stay connected.
+                let are_all_ahead = self.world.rng.happens(50);
+                for other in (0..count).filter(|&other| are_all_ahead || other == node) {
+                    self.world.nodes[other].skew_ms = 2 * HOUR.cast_signed();
+                }
+            }
             0 | 1 => {
                 let sides: Vec<_> = (0..count).map(|_| self.world.rng.below(3)).collect();
                 self.world.nodes.iter_mut().for_each(|node| node.skew_ms = 0);
@@ -208,9 +248,12 @@ impl History {
         }
     }
 
-    fn assert_equals_model(&self, seed: u64) {
+    fn assert_equals_model(&mut self, seed: u64) {
         let now_ms = EPOCH_MS + self.world.now_ms;
         for node in 0..self.world.nodes.len() {
+            // A session may have expired since the node's last tick.
+            let now = self.world.now(node);
+            self.world.nodes[node].replica.store_mut().pass_time(now);
             for (key, last) in &self.last {
                 let value =
                     last.value.as_ref().filter(|(_, expires)| expires.is_none_or(|at| at > now_ms));
@@ -218,7 +261,8 @@ impl History {
                 assert_eq!(
                     found.as_deref().map(str::trim_end),
                     value.map(|(value, _)| value.trim_end()),
-                    "seed {seed}: {key} at node {node}"
+                    "seed {seed}: {key} at node {node}: {:?}",
+                    self.world.store(node).describe(key.as_bytes())
                 );
             }
             let counter = self.world.get(node, "counter").map_or(0, |sum| sum.parse().unwrap());
@@ -263,6 +307,26 @@ fn within_the_tombstone_time_all_copies_equal_a_model_that_keeps_every_tombstone
         assert_eq!(history.world.repairs(), 0, "seed {seed}");
     }
     assert!(have_dropped > 0 || seeds().count() < 4, "no history has outlived its tombstones");
+}
+
+#[test]
+fn clocks_that_are_wrong_for_minutes_lose_no_value_although_expired_values_are_stripped() {
+    let mut stripped = 0;
+    for seed in seeds() {
+        let mut history = History::new(seed);
+        history.world.set_tombstone_time(kv_store::TOMBSTONE_TIME_MS);
+        for _ in 0..2 {
+            history.live_through(10 * MINUTE);
+            history.world.run(10_000);
+            history.assert_equals_model(seed);
+            history.assert_all_equal(seed);
+        }
+        assert_eq!(history.world.repairs(), 0, "seed {seed}");
+        let parts = history.last.keys().map(|key| history.world.store(0).describe(key.as_bytes()));
+        stripped +=
+            parts.filter(|parts| parts.len() == 1 && parts[0].contains("has ended")).count();
+    }
+    assert!(stripped > 0 || seeds().count() < 4, "no history has stripped a value");
 }
 
 #[test]

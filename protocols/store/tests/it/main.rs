@@ -6,6 +6,7 @@ mod bulk;
 mod convergence;
 mod elements;
 mod exchange;
+mod expired;
 mod fuzzed;
 mod hostile;
 mod latest;

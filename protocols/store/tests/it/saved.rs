@@ -102,3 +102,41 @@ fn a_released_snapshot_with_a_ledger_is_restored() {
     let values = ["k0", "k39", "sum"].map(|key| store.get(key.as_bytes()));
     assert_eq!(values, [None, Some("v".into()), Some("7".into())]);
 }
+
+#[test]
+fn an_idle_store_saves_its_ages_so_that_crashes_do_not_keep_a_value_for_ever() {
+    let (mut world, mut disk) = (World::new(4, 1), Disk::default());
+    world.nodes[0].replica.store_mut().keep_changes();
+    world.set_until(0, "k", &"v".repeat(1_000), Some(world.now(0).wall_ms + 25 * 60_000));
+    for (generation, is_kept) in [(1, true), (2, true), (3, false)] {
+        for _ in 0..12 {
+            world.nodes[0]
+                .replica
+                .store_mut()
+                .take_changes()
+                .into_iter()
+                .for_each(|it| disk.write(it));
+            world.run(60_000);
+        }
+        world.restart(0, |_, _| disk.read(Some(generation)));
+        world.nodes[0].replica.store_mut().keep_changes();
+        assert_eq!(disk.records[&b"k"[..]].len() > 1_000, is_kept, "run {generation}");
+    }
+}
+
+/// This snapshot has a live key, a stripped value, and a value that expired 40 s of running time earlier.
+#[test]
+fn a_snapshot_of_format_3_is_restored_with_its_ages() {
+    let saved =
+        std::fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/snapshots/format-3")).unwrap();
+    let mut world = World::new(5, 1);
+    world.run(100_000);
+    world.restart(0, |own, seed| {
+        snapshot::decode(&saved, "flags", own, Limits::default(), seed).unwrap()
+    });
+    for (pause_ms, expected) in [(19_000, [true, false, true]), (2_000, [true, false, false])] {
+        world.run(pause_ms);
+        let has_bytes = |key: &str| world.store(0).describe(key.as_bytes())[0].contains("1 bytes");
+        assert_eq!(["kept", "stripped", "expired"].map(has_bytes), expected);
+    }
+}

@@ -202,3 +202,16 @@ fn a_damaged_count_or_expiry_is_settled_in_the_same_way_everywhere() {
     }
     assert_eq!(world.repairs(), 2);
 }
+
+#[test]
+fn a_replica_says_how_long_it_has_not_compared_its_entries() {
+    let mut world = filled_world(1, 2, 10);
+    world.run(5 * MINUTE);
+    assert!(world.nodes[0].replica.uncompared_ms() < MINUTE);
+    world.partition(&[0, 1]);
+    let checks = world.nodes[0].replica.completed_checks();
+    world.run(5 * MINUTE);
+    let replica = &world.nodes[0].replica;
+    assert!(checks > 5 && replica.completed_checks() == checks);
+    assert!((4 * MINUTE..6 * MINUTE).contains(&replica.uncompared_ms()));
+}

@@ -1,6 +1,9 @@
 //! How long tombstones stay, how much memory they take, and what happens when they have gone.
 
-use kv_store::{FullPolicy, Limits, SetOptions, Store, TOMBSTONE_TIME_MS, snapshot};
+use kv_store::{
+    CollectionKind, Element, ElementUpdate, FullPolicy, Limits, SetOptions, Store,
+    TOMBSTONE_TIME_MS, snapshot,
+};
 
 use crate::world::{DATAGRAM_LEN, EPOCH_MS, MINUTE, World};
 
@@ -76,15 +79,17 @@ fn by_default_a_delete_wins_after_a_partition_of_a_day() {
 }
 
 #[test]
-fn neither_a_restart_nor_a_wrong_clock_shortens_the_time() {
+fn neither_a_restart_nor_a_wrong_clock_changes_the_time() {
     let mut world = World::new(2, 1);
     world.set_tombstone_time(8 * MINUTE);
     set_and_delete(&mut world, 0, 0..1);
     world.run(8 * MINUTE);
     world.nodes[0].skew_ms = 1_000 * HOUR.cast_signed();
     world.restore(0, &snapshot::encode(world.store(0), ""));
-    world.run(8 * MINUTE);
+    world.run(MINUTE);
     assert_eq!(world.store(0).deleted(), 1);
+    world.run(5_000);
+    assert_eq!(world.store(0).deleted(), 0);
 }
 
 #[test]
@@ -105,7 +110,7 @@ fn tombstones_stay_within_their_budget_and_take_no_room_from_live_keys() {
 #[test]
 fn the_covered_time_falls_when_the_budget_is_short_and_survives_restarts_and_loads() {
     let mut world = World::new(4, 2);
-    world.set_tombstone_budget(100 * 160);
+    world.set_tombstone_budget(100 * 147);
     assert_eq!(world.store(0).covered_time_ms(), TOMBSTONE_TIME_MS);
     for key in 100..400 {
         set_and_delete(&mut world, 0, key..key + 1);
@@ -135,6 +140,48 @@ fn short_lived_keys_stay_within_the_budget_and_push_out_no_delete() {
         assert!(store.plain(b"deleted-0").is_some(), "the oldest tombstone is still there");
         // One of the dropped keys could have replaced a tombstone.
         assert!(store.covered_time_ms() < 5_000);
+    }
+}
+
+#[test]
+fn a_flood_of_one_kind_of_tombstones_takes_the_free_room_but_no_other_share() {
+    // Each way to end a key has the number of its share.
+    let ways =
+        [("delete", 0), ("remove fields", 0), ("evict", 1), ("evict fields", 1), ("expire", 2)];
+    let end_key = |world: &mut World, way: &str, key: &[u8]| {
+        let now = world.now(0);
+        let store = world.nodes[0].replica.store_mut();
+        let field = Element { kind: CollectionKind::Hash, key, name: b"f" };
+        if way.ends_with("fields") {
+            store.change_element(now, &field, ElementUpdate::Put(b"v"), None).unwrap();
+        } else {
+            store.set(now, key, b"v", SetOptions::default()).unwrap();
+        }
+        match way {
+            "delete" => _ = store.delete(now, key),
+            "remove fields" => store.remove_elements(now, key),
+            "evict" => _ = store.evict(now, key),
+            "evict fields" => store.evict_elements(now, key),
+            _ => _ = store.expire(now, key, Some(now.wall_ms + 1)),
+        }
+        world.broadcast(0);
+        world.run(5);
+    };
+    for (way, share) in ways {
+        for (flood, flooded_share) in ways {
+            let mut world = World::new(1, 2);
+            world.set_tombstone_budget(20_000);
+            end_key(&mut world, way, b"oldest");
+            (0..300_u32).for_each(|key| end_key(&mut world, flood, &key.to_be_bytes()));
+            world.run(2_000);
+            for store in [0, 1].map(|node| world.store(node)) {
+                let field = Element { kind: CollectionKind::Hash, key: b"oldest", name: b"f" };
+                let is_kept =
+                    store.describe(b"oldest").len() + store.describe_element(&field).len() > 0;
+                assert_eq!(is_kept, share != flooded_share, "{way} beside {flood}");
+                assert!((19_500..=20_000).contains(&store.tombstone_bytes()));
+            }
+        }
     }
 }
 

@@ -178,6 +178,13 @@ impl Evidence {
         self.route.name()
     }
 
+    /// Returns the number of times that the node has compared its store with another copy, and the seconds since the last
+    /// time or else since its start. Returns `None` if the process does not report these figures.
+    #[must_use]
+    pub fn self_checks(&self) -> Option<(u64, u64)> {
+        Some((*self.figures.get("kv_self_checks_total")?, self.figure("kv_uncompared_seconds")))
+    }
+
     /// Returns the latest failure to join a seed.
     #[must_use]
     pub fn last_failed_seed(&self) -> Option<&Change> {

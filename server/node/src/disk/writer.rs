@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_store::Changes;
+use kv_store::saved::detach_key;
 use redb::{Database, ReadableDatabase as _, ReadableTable as _};
 use rumormill_host::storage::{self, StorageError};
 use rumormill_host::watermark::{Position, Watermark};
@@ -300,7 +301,7 @@ impl Writer {
             for (key, record) in &pending.keys {
                 self.progress.note_activity();
                 match record {
-                    Some(record) => drop(items.insert(&key[..], &record[..])?),
+                    Some(record) => drop(items.insert(&key[..], detach_key(key, record))?),
                     None => drop(items.remove(&key[..])?),
                 }
             }

@@ -195,6 +195,16 @@ impl StoreService {
                 store.repairs(),
             ),
             (
+                "kv_self_checks_total",
+                "Times that this node has compared its keys with another node's copy.",
+                replica.completed_checks(),
+            ),
+            (
+                "kv_uncompared_seconds",
+                "Time since this node last compared its keys with another copy, or else since its start.",
+                replica.uncompared_ms() / 1_000,
+            ),
+            (
                 "kv_bytes",
                 "Size of the nodes' store in bytes, as counted against its limit.",
                 count(store.counted_bytes()),
@@ -438,6 +448,7 @@ impl StoreService {
 impl Drop for StoreService {
     fn drop(&mut self) {
         if let Some(disk) = &mut self.disk {
+            self.replica.store_mut().save_ages();
             disk.save_now(self.replica.store_mut());
         }
     }

@@ -65,7 +65,7 @@ impl EvictionPool for Candidates<'_, '_> {
 
     fn remove(&mut self, (key, _): (Bytes, u64)) {
         self.env.replica.store_mut().evict(self.env.now, &key);
-        self.env.replica.store_mut().remove_elements(self.env.now, &key);
+        self.env.replica.store_mut().evict_elements(self.env.now, &key);
         self.env.shared.evicted_keys += 1;
     }
 }

@@ -58,7 +58,7 @@ impl Store {
                 Action::Expire(expires) if is_there(said, write.clock_ms) => {
                     said = Some((said.map_or(write.clock_ms, |(first_ms, _)| first_ms), expires));
                 }
-                Action::Delete | Action::Expire(_) => return None,
+                Action::Delete(_) | Action::Expire(_) => return None,
             }
         }
         if !is_there(said, clock_ms) {

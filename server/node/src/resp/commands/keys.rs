@@ -53,26 +53,20 @@ pub(super) fn dbsize(_: &[Bytes], _: &mut Session, env: &mut CommandEnv<'_>) -> 
 }
 
 /// Iterates over all keys, without duplicates.
-pub(super) fn all_keys(store: &Store) -> impl Iterator<Item = Bytes> + '_ {
-    let mut cursor = Some(0);
-    let texts = core::iter::from_fn(move || {
-        let (keys, next) = store.scan(cursor?, SCAN_MAX);
-        cursor = next;
-        Some(keys)
-    });
+pub(super) fn all_keys(store: &Store) -> impl Iterator<Item = &[u8]> {
     let (mut last, others) = (None, store.collections_from(0).map(|found| found.key()));
     // After concurrent writes a key may hold values of several types.
     let others =
         others.filter(move |&key| last.replace(key) != Some(key) && store.expires(key).is_none());
-    texts.flatten().chain(others.map(Bytes::copy_from_slice))
+    store.iter_keys().chain(others)
 }
 
 pub(super) fn keys(words: &[Bytes], session: &mut Session, env: &mut CommandEnv<'_>) -> Outcome {
     let (mut found, mut len) = (Vec::new(), 0);
     let is_readable = session.caller.key_filter();
-    let is_listed = |key: &Bytes| is_readable(key) && glob::matches(&words[1], key);
+    let is_listed = |key: &&[u8]| is_readable(key) && glob::matches(&words[1], key);
     for key in all_keys(env.replica.store()).filter(is_listed) {
-        let key = Reply::Bytes(key);
+        let key = Reply::Bytes(Bytes::copy_from_slice(key));
         len += key.wire_len();
         if len > REPLY_LEN_MAX {
             return Err("there are too many keys for one answer: use SCAN".into());
@@ -190,7 +184,7 @@ pub(super) fn randomkey(_: &[Bytes], session: &mut Session, env: &mut CommandEnv
         let is_readable = session.caller.key_filter();
         let readable = || all_keys(store).filter(|key| is_readable(key));
         let position = usize::try_from(mixed).unwrap_or(0) % readable().count().max(1);
-        return Ok(Reply::maybe(readable().nth(position)));
+        return Ok(Reply::maybe(readable().nth(position).map(Bytes::copy_from_slice)));
     }
     let collection_count = (store.keys() - store.len()) as u64;
     if mixed % (store.keys() as u64).max(1) < collection_count {

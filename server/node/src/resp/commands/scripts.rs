@@ -78,7 +78,7 @@ impl ScriptCalls<'_, '_> {
     }
 
     fn keys(&self, words: &[Bytes]) -> Vec<Reply> {
-        let stored = keys::all_keys(self.env.replica.store());
+        let stored = keys::all_keys(self.env.replica.store()).map(Bytes::copy_from_slice);
         let named = self.keys.named().iter().filter(|key| glob::matches(&words[1], key));
         let is_untouched = |key: &Bytes| !self.keys.named().contains(key);
         let stored = stored.filter(|key| glob::matches(&words[1], key) && is_untouched(key));

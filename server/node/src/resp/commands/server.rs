@@ -33,7 +33,16 @@ fn report(env: &CommandEnv<'_>) -> ServerReport {
 pub(super) fn info(words: &[Bytes], _: &mut Session, env: &mut CommandEnv<'_>) -> Outcome {
     let store = env.replica.store();
     let own = vec![
-        ("Memory", format!("used_memory_dataset:{}\n", store.live_bytes())),
+        (
+            "Memory",
+            format!(
+                "used_memory_dataset:{}\ntombstones:{}\nused_memory_tombstones:{}\nmaxmemory_tombstones:{}\n",
+                store.live_bytes(),
+                store.deleted(),
+                store.tombstone_bytes(),
+                store.tombstone_budget()
+            ),
+        ),
         ("Stats", format!("evicted_keys:{}\n", env.shared.evicted_keys)),
         // Every node accepts writes.
         ("Replication", "role:master\nconnected_slaves:0\n".to_owned()),

@@ -1,0 +1,332 @@
+//! Tests of opening a store: old formats, copies, damage and votes.
+
+use std::sync::mpsc;
+
+use kv_store::{Limits, Now, Origin, SetOptions, Store};
+
+use super::*;
+
+/// A temporary directory, removed on drop.
+struct Folder(PathBuf);
+
+impl Folder {
+    fn new(name: &str) -> Self {
+        let folder = std::env::temp_dir().join(format!("rumormill-{name}-{}", std::process::id()));
+        let _ = fs::remove_dir_all(&folder);
+        fs::create_dir_all(&folder).unwrap();
+        Self(folder)
+    }
+}
+
+impl Drop for Folder {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+fn open(folder: &Folder, fsync: Fsync) -> Result<(Disk, Saved), DiskError> {
+    Disk::open(&folder.0, fsync, |_, _| ())
+}
+
+fn store(saved: Saved) -> Store {
+    let own = kv_store::saved::writer(&saved.known).unwrap();
+    Store::restore(&saved.known, saved.records, own, Limits::default(), [1; 16]).unwrap()
+}
+
+#[test]
+fn copies_of_damaged_stores_do_not_replace_each_other() {
+    let folder = Folder::new("copies");
+    for name in ["store.redb.damaged", "store.redb.damaged-2", "store.redb.damaged-3"] {
+        let copy = copy_of_damaged(&folder.0.join(FILE));
+        assert_eq!(copy, folder.0.join(name));
+        fs::write(copy, name).unwrap();
+    }
+}
+
+#[test]
+fn a_store_of_format_1_opens_whole() {
+    let folder = Folder::new("format-1");
+    let file = include_bytes!("../../tests/stores/format-1.redb");
+    fs::write(folder.0.join(FILE), file).unwrap();
+    let (_disk, saved) = open(&folder, Fsync::No).unwrap();
+    assert!(!saved.is_whole, "it is a copy, and may lack what its node wrote since");
+    let store = store(saved);
+    assert_eq!(store.own().name[..], b"alpha"[..]);
+    let values = [b"k1", b"k2", b"k3"].map(|key| store.get(key));
+    assert_eq!(values, [Some("v1".into()), None, Some("v3".into())]);
+    assert_eq!((store.len(), store.last_write()), (2, 4));
+}
+
+#[test]
+fn the_store_of_each_release_opens_with_all_types() {
+    let recorded = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stores");
+    let paths = fs::read_dir(recorded).unwrap().map(|entry| entry.unwrap().path());
+    paths.filter(|path| path.is_dir()).for_each(|path| check_released_store(&path));
+}
+
+fn check_released_store(released: &Path) {
+    use kv_store::CollectionKind::{Hash, Set, Sorted};
+
+    println!("opening {}", released.display());
+    let folder = Folder::new("released");
+    for file in [FILE, WATERMARK_FILE] {
+        fs::copy(released.join(file), folder.0.join(file)).unwrap();
+    }
+    let (_disk, saved) = open(&folder, Fsync::No).unwrap();
+    let mut store = store(saved);
+    store.catch_up(Now { wall_ms: 3_000_000_000_000, steady_ms: 0 });
+    let values = ["k1", "k2", "counter"].map(|key| store.get(key.as_bytes()));
+    assert_eq!(values, [Some("v1".into()), None, Some("7".into())]);
+    for (kind, key) in [(Hash, "hash"), (Set, "set"), (Sorted, "sorted")] {
+        assert_eq!(store.count_elements(kind, key.as_bytes()), 1, "{key}");
+    }
+    // Later releases have retired the writers that incremented this counter.
+    if !released.ends_with("0.1.4") {
+        assert!(store.retired_writers() >= 32, "the ledger is restored");
+        assert_eq!(store.get(b"visits"), Some("40".into()));
+    }
+    // Later releases have kept the tombstones of a key, of a field and of an expired key.
+    if !released.ends_with("0.1.4") && !released.ends_with("0.1.5") {
+        assert_eq!((store.keys(), store.deleted(), store.get(b"expired")), (7, 3, None));
+        assert_eq!(store.expires(b"expiring"), Some(Some(4_000_000_000_000)));
+    }
+}
+
+#[test]
+fn writes_survive_a_restart_with_every_fsync_policy() {
+    for fsync in [Fsync::Always, Fsync::Everysec, Fsync::No] {
+        let folder = Folder::new(&format!("sync-{fsync:?}"));
+        let own = Origin { name: (*b"n").into(), generation: 1 };
+        let mut written = Store::new(own, Limits::default(), [1; 16]);
+        written.keep_changes();
+        let (mut disk, saved) = open(&folder, fsync).unwrap();
+        assert!(saved.known.is_empty() && saved.records.is_empty());
+        for number in 0..100_u64 {
+            let now = Now { wall_ms: 1_700_000_000_000 + number, steady_ms: number };
+            let (key, value) = (format!("k{}", number % 30), number.to_string());
+            written.set(now, key.as_bytes(), value.as_bytes(), SetOptions::default()).unwrap();
+            disk.write(written.take_changes().unwrap());
+        }
+        disk.save_members(vec!["127.0.0.1:7946".parse().unwrap()]);
+        drop(disk);
+        let (_disk, saved) = open(&folder, fsync).unwrap();
+        assert!(saved.is_whole);
+        assert_eq!(saved.members.len(), 1);
+        assert_eq!(store(saved).digest(), written.digest());
+    }
+}
+
+#[test]
+fn a_roster_survives_a_restart_but_not_a_copy() {
+    let (folder, copy) = (Folder::new("roster"), Folder::new("roster-copy"));
+    open(&folder, Fsync::No).unwrap().0.save_roster("members".into());
+    assert_eq!(open(&folder, Fsync::No).unwrap().0.roster, "members");
+    fs::copy(folder.0.join(FILE), copy.0.join(FILE)).unwrap();
+    // Some file systems have no creation times, or only coarse ones.
+    let is_recognisable = creation_time(&folder.0.join(FILE)) != creation_time(&copy.0.join(FILE));
+    assert_eq!(open(&copy, Fsync::No).unwrap().0.roster.is_empty(), is_recognisable);
+}
+
+#[test]
+fn a_vote_is_synced_at_once() {
+    let folder = Folder::new("ballot");
+    let (saved, is_saved) = mpsc::channel();
+    let (mut disk, content) =
+        Disk::open(&folder.0, Fsync::No, move |number, _| saved.send(number).unwrap()).unwrap();
+    assert!(content.ballot.is_empty());
+    let number = disk.write_ballot(Bytes::from_static(b"b in epoch 3"));
+    // The usual 30 s would be too late: a candidate is waiting for the vote.
+    assert_eq!(is_saved.recv_timeout(Duration::from_secs(20)), Ok(number));
+    drop(disk);
+    assert_eq!(open(&folder, Fsync::No).unwrap().1.ballot, b"b in epoch 3"[..]);
+}
+
+/// Returns the stored ballot, and whether that ballot may be outdated.
+fn open_vote(folder: &Folder) -> (Bytes, bool) {
+    let (disk, saved) = open(folder, Fsync::No).unwrap();
+    (saved.ballot, disk.copy_id.is_some())
+}
+
+#[test]
+fn a_vote_is_outdated_in_a_copy_and_after_the_store_was_deleted() {
+    let (folder, copy) = (Folder::new("own-ballot"), Folder::new("copied-ballot"));
+    assert_eq!(open_vote(&folder), (Bytes::new(), false));
+    open(&folder, Fsync::No).unwrap().0.write_ballot("a vote".into());
+    // The copy is made while the store is open, so it lacks the marker of a clean shutdown.
+    let (disk, _) = open(&folder, Fsync::No).unwrap();
+    fs::copy(folder.0.join(FILE), copy.0.join(FILE)).unwrap();
+    drop(disk);
+    assert_eq!(open_vote(&folder), ("a vote".into(), false));
+    let has_creation_times = !creation_time(&copy.0.join(FILE)).is_empty();
+    assert_eq!(open_vote(&copy), ("a vote".into(), has_creation_times));
+    fs::remove_file(folder.0.join(FILE)).unwrap();
+    assert_eq!(open_vote(&folder), (Bytes::new(), true));
+}
+
+#[test]
+fn a_copied_store_without_a_vote_is_remembered_until_the_next_vote() {
+    let folder = Folder::new("lost-ballot");
+    fs::write(folder.0.join(FILE), include_bytes!("../../tests/stores/format-1.redb")).unwrap();
+    for _ in 0..2 {
+        assert_eq!(open_vote(&folder), (Bytes::new(), true));
+    }
+    open(&folder, Fsync::No).unwrap().0.write_ballot("a vote".into());
+    assert_eq!(open_vote(&folder), ("a vote".into(), false));
+}
+
+#[test]
+fn a_full_or_read_only_disk_is_not_reported_as_damage() {
+    for (kind, fix) in [
+        (io::ErrorKind::StorageFull, "make room on its disk"),
+        (io::ErrorKind::ReadOnlyFilesystem, "make its disk writable"),
+        (io::ErrorKind::PermissionDenied, "name another with --data-dir"),
+    ] {
+        let error = StorageError::from(redb::Error::Io(kind.into()));
+        let StorageError::Folder(source) = error else { panic!("{error:?}") };
+        let message = DiskError::Folder { path: "/data".into(), source }.to_string();
+        assert!(message.ends_with(fix), "{message}");
+    }
+}
+
+#[test]
+fn a_corrupt_file_is_rejected_with_the_fix() {
+    let mut file = include_bytes!("../../tests/stores/format-1.redb").to_vec();
+    for offset in 0..file.len() - 1 {
+        if file[offset..].starts_with(b"v3") {
+            file[offset + 1] = b'4';
+        }
+    }
+    let folder = Folder::new("changed");
+    fs::write(folder.0.join(FILE), file).unwrap();
+    let error = open(&folder, Fsync::No).unwrap_err().to_string();
+    assert!(error.contains("is damaged") && error.contains("`mv "), "{error}");
+}
+
+#[test]
+fn a_truncated_file_opens_or_is_rejected_with_the_fix() {
+    let file = include_bytes!("../../tests/stores/format-1.redb");
+    let folder = Folder::new("cut");
+    let lengths = (0..file.len()).step_by(4_096).flat_map(|len| [len, len + 1]);
+    for len in lengths {
+        fs::write(folder.0.join(FILE), &file[..len]).unwrap();
+        match open(&folder, Fsync::No) {
+            Ok((_, saved)) => {
+                assert!(saved.known.is_empty() || store(saved).len() <= 3, "{len}");
+            }
+            Err(error) => {
+                let error = error.to_string();
+                assert!(error.contains("is damaged") && error.contains("`mv "), "{len}: {error}");
+            }
+        }
+    }
+}
+
+/// Simulates damage to the last commit after a crash, where redb falls back to the previous commit.
+#[test]
+fn a_rolled_back_store_opens_only_if_members_are_known() {
+    for others in [vec![], vec!["127.0.0.1:7946".parse().unwrap()]] {
+        let folder = Folder::new(&format!("fell-back-{}", others.len()));
+        let own = Origin { name: (*b"n").into(), generation: 1 };
+        let mut written = Store::new(own, Limits::default(), [1; 16]);
+        written.keep_changes();
+        let mut older = Vec::new();
+        for number in 0..3_u64 {
+            let (mut disk, _) = open(&folder, Fsync::Always).unwrap();
+            if number == 2 {
+                older = fs::read(folder.0.join(FILE)).unwrap();
+            }
+            let now = Now { wall_ms: 1_700_000_000_000 + number, steady_ms: number };
+            written.set(now, b"key", number.to_string().as_bytes(), SetOptions::default()).unwrap();
+            disk.write(written.take_changes().unwrap());
+            disk.save_members(others.clone());
+            drop(disk);
+        }
+        fs::write(folder.0.join(FILE), older).unwrap();
+        if others.is_empty() {
+            let error = open(&folder, Fsync::Always).unwrap_err().to_string();
+            assert!(error.contains("is damaged") && error.contains("`rm "), "{error}");
+            fs::remove_file(folder.0.join(WATERMARK_FILE)).unwrap();
+        }
+        let (_disk, saved) = open(&folder, Fsync::Always).unwrap();
+        assert!(others.is_empty() || !saved.is_whole);
+        assert_eq!(store(saved).get(b"key"), Some("1".into()));
+    }
+}
+
+/// Opens the store, changes it, and closes it cleanly.
+fn change(folder: &Folder, store: &mut Store, change: impl FnOnce(&mut Store, Now)) {
+    let (mut disk, _) = open(folder, Fsync::Always).unwrap();
+    let steady_ms = store.last_write();
+    store.keep_changes();
+    change(store, Now { wall_ms: 1_700_000_000_000 + steady_ms, steady_ms });
+    disk.write(store.take_changes().unwrap());
+}
+
+fn new_store() -> Store {
+    Store::new(Origin { name: (*b"n").into(), generation: 1 }, Limits::default(), [1; 16])
+}
+
+#[test]
+fn a_restored_backup_opens_as_a_copy_and_is_not_called_damaged() {
+    let (folder, mut written) = (Folder::new("backup"), new_store());
+    let mut set = |value: &[u8]| {
+        change(&folder, &mut written, |store, now| {
+            store.set(now, b"key", value, SetOptions::default()).unwrap();
+        });
+        fs::read(folder.0.join(FILE)).unwrap()
+    };
+    let backup = set(b"old");
+    set(b"new");
+    // As with `cp`, the file keeps its creation time.
+    fs::write(folder.0.join(FILE), backup).unwrap();
+    let (disk, saved) = open(&folder, Fsync::Always).unwrap();
+    assert!(!saved.is_whole, "the node would use its sequence numbers a second time");
+    assert_eq!(store(saved).get(b"key"), Some("old".into()));
+    // The node crashes before its first write.
+    let crashed = Folder::new("backup-crashed");
+    for name in [FILE, WATERMARK_FILE] {
+        fs::copy(folder.0.join(name), crashed.0.join(name)).unwrap();
+    }
+    drop(disk);
+    assert_eq!(fs::read_dir(&folder.0).unwrap().count(), 2, "nothing is copied aside");
+    for folder in [&crashed, &folder] {
+        assert_eq!(store(open(folder, Fsync::Always).unwrap().1).get(b"key"), Some("old".into()));
+    }
+}
+
+#[test]
+fn the_file_shrinks_at_the_start_after_its_keys_were_deleted() {
+    let (folder, mut written) = (Folder::new("shrinks"), new_store());
+    let value = vec![7; 1_000_000];
+    change(&folder, &mut written, |store, now| {
+        for key in 0..100 {
+            store.set(now, &[key], &value, SetOptions::default()).unwrap();
+        }
+    });
+    // This value lies behind the others, so that cutting off the file's free end is not enough.
+    change(&folder, &mut written, |store, now| {
+        store.set(now, b"last", &value, SetOptions::default()).unwrap();
+    });
+    change(&folder, &mut written, |store, now| {
+        for key in 0..100 {
+            store.delete_unseen(now, &[key]).unwrap();
+        }
+    });
+    assert!(storage::file_len(&folder.0.join(FILE)) > 90 << 20);
+    let (_disk, saved) = open(&folder, Fsync::Always).unwrap();
+    assert!(storage::file_len(&folder.0.join(FILE)) < 10 << 20);
+    assert_eq!(store(saved).digest(), written.digest());
+}
+
+#[test]
+fn a_store_in_use_or_of_a_later_format_is_rejected() {
+    let folder = Folder::new("one");
+    let (disk, _) = open(&folder, Fsync::No).unwrap();
+    assert!(matches!(open(&folder, Fsync::No), Err(DiskError::InUse { .. })));
+    drop(disk);
+    let database = Database::create(folder.0.join(FILE)).unwrap();
+    write_metadata(&database, FORMAT_KEY, b"3").unwrap();
+    drop(database);
+    let error = open(&folder, Fsync::No).unwrap_err().to_string();
+    assert!(error.contains("has format 3, and this version reads 2"), "{error}");
+}
