@@ -120,7 +120,8 @@ spec:
             periodSeconds: 2
             failureThreshold: 60
           resources:
-            requests: {cpu: 50m, memory: 64Mi}
+            # Tombstones take up to 200 MiB of this, even in a store with few keys. Add the size of your keys.
+            requests: {cpu: 50m, memory: 256Mi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -1,9 +1,14 @@
 """The store and the service catalog of nodes."""
 
+import os
+from pathlib import Path
+
 from .bench import ROOT, Bench
-from .section import IP, REDIS_BENCHMARK, REDIS_SERVER, ROOT_USER, Section, require_program
+from .section import IP, REDIS_BENCHMARK, REDIS_SERVER, ROOT_USER, Section, Tool, require_program
 from .text import find, format_number, format_rate, format_ratio, format_table
 
+RELEASE_VARIABLE = "RUMORMILL_BESIDE"
+RELEASE = Tool("release 0.1.6", f"set {RELEASE_VARIABLE} to its optimised kv-demo", lambda: RELEASE_VARIABLE in os.environ)
 COMMANDS = ["ping", "set", "get", "incr", "sadd", "hset", "zadd", "mset"]
 PIPELINES = ["Without pipelining", "With pipelines of 16 commands"]
 # The event, its effect, and the words around its time in the output of tests/store.py.
@@ -46,6 +51,25 @@ def measure_throughput(bench: Bench) -> list[str]:
     return [format_table(["Command", *PIPELINES], rows)]
 
 
+def measure_tombstones(bench: Bench) -> list[str]:
+    released = Path(os.environ[RELEASE_VARIABLE]).resolve()
+    output = bench.run(ROOT / "tests/tombstone_cost.py", bench.locate("kv-demo"), "--beside", released)
+    cells: dict[str, list[str]] = {}
+    for line in output.splitlines():
+        if "; " in line:
+            _, measure, ours, theirs = line.split("; ")
+            cells.setdefault(measure, []).append(f"{format_cost(ours)} ({format_cost(theirs)})")
+    *rows, growth = ([measure, *figures] for measure, figures in cells.items())
+    return [
+        format_table(["Measure", "No tombstones", "After 780 000 deletes", "After 103 000 expiries"], rows),
+        format_table(["Measure", "200 sessions a second for ten minutes"], [growth]),
+    ]
+
+
+def format_cost(figure: str) -> str:
+    return format_number(float(figure), 0 if float(figure) >= 10 else 2)
+
+
 def measure_services(bench: Bench) -> list[str]:
     output = bench.run(ROOT / "tests/store.py", bench.locate("kv-demo"), "--cut 20 --only services --untimed")
     rows = [[event, effect, *find(words.format(r"([\d.]+ s)"), output)] for event, effect, words in CATALOG_EVENTS]
@@ -55,5 +79,6 @@ def measure_services(bench: Bench) -> list[str]:
 SECTIONS = [
     Section("store-memory", measure_memory, minutes=1, builds="a Cargo example", needs=[REDIS_SERVER]),
     Section("store-throughput", measure_throughput, minutes=4, needs=[REDIS_SERVER, REDIS_BENCHMARK]),
+    Section("store-tombstones", measure_tombstones, minutes=16, needs=[ROOT_USER, IP, RELEASE]),
     Section("services", measure_services, minutes=1, needs=[ROOT_USER, IP, require_program("nft", "nftables")]),
 ]
