@@ -12,6 +12,7 @@
 //! | `owned` | the entries that this member owns |
 //! | `error` | limits and errors |
 
+mod agenda;
 mod changes;
 mod completeness;
 mod discovery;
@@ -224,7 +225,7 @@ impl Map {
     /// map, use [`watch_prefix`](Self::watch_prefix) instead of calling this repeatedly.
     pub fn iter_prefix(&self, prefix: &str) -> impl Iterator<Item = (String, Bytes)> + use<> {
         let replication = &self.service.read().replication;
-        let keys = replication.keys().filter(|key| key.starts_with(prefix));
+        let keys = replication.keys(prefix);
         let entries = keys.filter_map(|key| replication.get(&key).map(|value| (key, value)));
         entries.collect::<BTreeMap<_, _>>().into_iter()
     }

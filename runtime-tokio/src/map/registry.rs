@@ -13,6 +13,7 @@ use rumormill::{Event, EventKind, Instant, MetaError, Node, Sender};
 use tokio::sync::Notify;
 use tokio::time::{Instant as Clock, timeout, timeout_at};
 
+use super::agenda::{Agenda, AgendaEntry};
 use super::completeness::{LoadProgress, SeedWait};
 use super::discovery::Discovery;
 use super::error::HandoffError;
@@ -36,6 +37,7 @@ pub(crate) struct Maps {
 #[derive(Default)]
 struct Registry {
     state: Mutex<RegistryState>,
+    agenda: Arc<Mutex<Agenda>>,
     /// Notified after each call of `turn`, and when the member stops.
     progress: Notify,
 }
@@ -94,7 +96,10 @@ impl MachineTask for Registry {
         }
         discovery.turn(node, now);
         let (changed, time) = (discovery.take_changed(), time(now));
-        for (name, service) in &*services {
+        let mut due = lock(&self.agenda).list_due(now);
+        due.extend(changed.iter().map(|name| name.as_str().into()));
+        let due = due.iter().filter_map(|name| services.get_key_value(&**name));
+        for (name, service) in due.clone() {
             if !changed.contains(name) && !service.lock().replication.is_due(now) {
                 continue;
             }
@@ -109,19 +114,20 @@ impl MachineTask for Registry {
             });
             service.watches.expire();
         }
-        for (name, service) in services {
-            let mut map = service.lock();
-            if !map.completeness.is_complete() {
-                discovery.check_silence(node, now, name, map.completeness.is_unanswered());
-            }
-            update_completeness(&mut map, name, discovery, *seeds, node, now);
+        for (name, service) in due {
+            service.update(|map| {
+                if !map.completeness.is_complete() {
+                    discovery.check_silence(node, now, name, map.completeness.is_unanswered());
+                }
+                update_completeness(map, name, discovery, *seeds, node, now);
+            });
         }
         self.progress.notify_waiters();
     }
 
     fn wake_at(&self) -> Option<Instant> {
         let state = lock(&self.state);
-        let maps = state.services.values().map(|service| service.lock().replication.wake_at());
+        let maps = lock(&self.agenda).wake_at().into_iter();
         maps.chain(state.discovery.wake_at()).chain(state.seeds.deadline()).min()
     }
 
@@ -151,7 +157,7 @@ impl Maps {
         let mut state = lock(&self.registry.state);
         state.tombstones = limits;
         for service in state.services.values() {
-            service.lock().replication.set_tombstone_limits(limits);
+            service.update(|map| map.replication.set_tombstone_limits(limits));
         }
     }
 
@@ -203,7 +209,8 @@ impl Maps {
             // Another task may have changed the limits in the meantime.
             replication.set_tombstone_limits(state.tombstones);
             state.discovery.add_map(now, name, replication.generation());
-            let service = MapService::new(replication);
+            let service =
+                MapService::new(replication, AgendaEntry::new(&self.registry.agenda, name));
             state.services.insert(name.to_owned(), Arc::clone(&service));
             drop(state);
             member.machines.on_map_opened();
@@ -285,7 +292,7 @@ impl Maps {
     /// Makes all maps incomplete until they have the values of the members that a join has found.
     pub(crate) fn reload(&self) {
         let state = lock(&self.registry.state);
-        state.services.values().for_each(|service| service.lock().completeness.reload());
+        state.services.values().for_each(|service| service.update(|map| map.completeness.reload()));
     }
 
     /// Waits until all maps have the values of the other members.
@@ -303,9 +310,11 @@ impl Maps {
             member.node.exempt_from_drain(CHANNEL);
             let mut state = lock(&self.registry.state);
             if !std::mem::replace(&mut state.is_leaving, true) {
-                for mut map in state.services.values().map(|service| service.lock()) {
-                    map.is_leaving = true;
-                    map.replication.start_handoff(now);
+                for service in state.services.values() {
+                    service.update(|map| {
+                        map.is_leaving = true;
+                        map.replication.start_handoff(now);
+                    });
                 }
             }
         });
@@ -363,7 +372,9 @@ fn update_completeness(
 
 impl RegistryState {
     fn reload_lone_maps(&self) {
-        self.services.values().for_each(|service| service.lock().completeness.reload_if_alone());
+        self.services
+            .values()
+            .for_each(|service| service.update(|map| map.completeness.reload_if_alone()));
     }
 
     fn check_handoff(&self) -> Result<(), HandoffError> {

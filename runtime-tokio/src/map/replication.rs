@@ -168,10 +168,11 @@ impl Replication {
         self.replica.store().get(key.as_bytes())
     }
 
-    /// All keys, in no order. Keys that are not UTF-8 can only come from a broken member, and are left out.
-    pub(super) fn keys(&self) -> impl Iterator<Item = String> + use<> {
+    /// The keys with a prefix, in no order. Keys that are not UTF-8 can only come from a broken member, and are left out.
+    pub(super) fn keys(&self, prefix: &str) -> impl Iterator<Item = String> {
         let (keys, _) = self.replica.store().scan(0, usize::MAX);
-        keys.into_iter().filter_map(|key| String::from_utf8(key.into()).ok())
+        let matching = keys.into_iter().filter(|key| key.starts_with(prefix.as_bytes()));
+        matching.filter_map(|key| String::from_utf8(key.into()).ok())
     }
 
     /// Returns whether this member owns the key, and the key has this value.
@@ -272,7 +273,11 @@ impl Replication {
         (self.holders, self.has_input) = (holders, true);
     }
 
-    /// Returns whether a [`turn`](Self::turn) has anything to do. A member may have hundreds of idle maps.
+    pub(super) const fn has_input(&self) -> bool {
+        self.has_input
+    }
+
+    /// Returns whether a [`turn`](Self::turn) has anything to do.
     pub(super) fn is_due(&self, now: Instant) -> bool {
         self.has_input || self.wake_at() <= now
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use rumormill::Instant;
 
+use super::agenda::AgendaEntry;
 use super::changes::ChangedKeys;
 use super::completeness::Completeness;
 use super::replication::{Replication, Time};
@@ -27,6 +28,7 @@ pub(crate) struct MapService {
 pub(super) struct MapState {
     pub(super) replication: Replication,
     pub(super) completeness: Completeness,
+    agenda_entry: AgendaEntry,
     watches: Vec<Weak<Mutex<ChangedKeys>>>,
     /// Whether the map has been loaded once. Opening it again never waits.
     pub(super) was_loaded: bool,
@@ -39,10 +41,11 @@ pub(super) fn time(now: Instant) -> Time {
 }
 
 impl MapService {
-    pub(super) fn new(replication: Replication) -> Arc<Self> {
+    pub(super) fn new(replication: Replication, agenda_entry: AgendaEntry) -> Arc<Self> {
         let state = MapState {
             completeness: Completeness::new(replication.generation()),
             replication,
+            agenda_entry,
             watches: Vec::new(),
             was_loaded: false,
             is_leaving: false,
@@ -51,7 +54,8 @@ impl MapService {
         Arc::new(Self { state: Mutex::new(state), watches: Subscriptions::new(RESUME_WITHIN) })
     }
 
-    /// Locks the state without expiring keys. Use `read` instead to access entries.
+    /// Locks the state without expiring keys. Use `read` instead to access entries, and `update` for any change that
+    /// may give the map work.
     pub(super) fn lock(&self) -> MutexGuard<'_, MapState> {
         lock(&self.state)
     }
@@ -62,24 +66,31 @@ impl MapService {
         let mut state = self.lock();
         if state.replication.expire_keys(wall_clock) {
             state.notify_watches();
+            state.update_agenda();
         }
         state
     }
 
-    /// Runs a closure that may change entries, and passes the changes to the watches.
+    /// Runs a closure that may change the map, passes the changes to the watches, and schedules the map's next turn.
     pub(super) fn update<R>(&self, update: impl FnOnce(&mut MapState) -> R) -> R {
         let mut state = self.lock();
         let result = update(&mut state);
         state.notify_watches();
+        state.update_agenda();
         result
     }
 }
 
 impl MapState {
+    fn update_agenda(&mut self) {
+        let is_busy = self.replication.has_input() || !self.completeness.is_complete();
+        self.agenda_entry.update(self.replication.wake_at(), is_busy);
+    }
+
     /// Adds a watch of the keys with a prefix, which begins with those that are present.
     pub(super) fn add_watch(&mut self, prefix: &str) -> Arc<Mutex<ChangedKeys>> {
         let mut keys = ChangedKeys::new(prefix);
-        self.replication.keys().for_each(|key| keys.push(&key, true));
+        self.replication.keys(prefix).for_each(|key| keys.push(&key, true));
         let keys = Arc::new(Mutex::new(keys));
         self.watches.retain(|watch| watch.strong_count() > 0);
         self.watches.push(Arc::downgrade(&keys));

@@ -85,7 +85,7 @@ fn write(world: &mut World<Member>, id: ProcessId, key: &str, value: Option<&[u8
 
 fn entries(world: &World<Member>, id: ProcessId) -> BTreeMap<String, Bytes> {
     let map = world.app(id).unwrap().map.as_ref().unwrap();
-    map.keys().map(|key| (key.clone(), map.get(&key).unwrap())).collect()
+    map.keys("").map(|key| (key.clone(), map.get(&key).unwrap())).collect()
 }
 
 #[test]
