@@ -258,6 +258,7 @@ impl Direct {
         let failed_before = cx.stats.messages_failed;
         self.sessions.write_acks(cx, streams);
         self.recipients.follow_members(cx, membership.table(), streams);
+        self.recipients.redial_after_outage(cx, membership.table(), streams);
         self.recipients.write_batches(cx, streams);
         self.recipients.dial_waiting(cx, streams, &mut self.sessions);
         !cx.outbox.is_empty() || cx.stats.messages_failed != failed_before

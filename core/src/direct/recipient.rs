@@ -403,6 +403,20 @@ impl Recipient {
         self.link.is_some_and(|link| link.since + turn(cx) <= self.progress_at)
     }
 
+    /// Returns the time since which the stream has made no progress, if that is a full `turn` ago. A stream without a session
+    /// does not count, because its message cannot be sent again.
+    pub(super) fn stalled_since(&self, cx: &Context) -> Option<Instant> {
+        let link = self.link?;
+        let since = match link.stage {
+            LinkStage::Connecting | LinkStage::Greeting => link.since,
+            LinkStage::Session { .. } => {
+                link.since.max(self.progress_at).max(self.queue.oldest()?.queued_at)
+            }
+            LinkStage::Single => return None,
+        };
+        (since + turn(cx) <= cx.now).then_some(since)
+    }
+
     pub(super) fn is_forgettable(&self, cx: &Context) -> bool {
         self.queue.is_empty() && self.expires_at(cx) <= cx.now
     }

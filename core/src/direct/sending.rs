@@ -48,6 +48,9 @@ pub(super) struct Recipients {
     next_id: u64,
     /// The version of the member table when `follow_members` last ran.
     table_version: u64,
+    /// The numbers of our own refutations and of other members' recoveries when `redial_after_outage` last ran.
+    refutations: u64,
+    recoveries: u64,
 }
 
 impl Recipients {
@@ -218,6 +221,34 @@ impl Recipients {
                     recipient.follow_record(cx, streams, record);
                 }
             });
+        }
+    }
+
+    /// Replaces the stalled streams when a refuted suspicion shows that an outage has ended.
+    ///
+    /// TCP doubles its pause with each retransmission, so a stream can stay silent for as long again as the outage has lasted.
+    pub(super) fn redial_after_outage(
+        &mut self,
+        cx: &mut Context,
+        table: &Table,
+        streams: &mut Streams,
+    ) {
+        let was_suspected = self.refutations != cx.stats.refutations;
+        if !was_suspected && self.recoveries == table.recoveries() {
+            return;
+        }
+        self.refutations = cx.stats.refutations;
+        self.recoveries = table.recoveries();
+        let has_new_path = |recipient: &&Recipient| {
+            recipient.stalled_since(cx).zip(table.get(recipient.member)).is_some_and(
+                |(at, record)| {
+                    was_suspected || record.state == MemberState::Alive && record.since > at
+                },
+            )
+        };
+        let stalled = self.by_name.values().filter(has_new_path).filter_map(Recipient::stream);
+        for stream in stalled.collect::<Vec<_>>() {
+            self.update_at(stream, &mut |recipient, _| recipient.close_stream(cx, streams));
         }
     }
 

@@ -71,6 +71,8 @@ pub(crate) struct Table {
     members_max: usize,
     /// Incremented whenever a member's liveness, address or statement changes.
     version: u64,
+    /// Number of times that a suspect has turned out to be alive. That does not change the version.
+    recoveries: u64,
 }
 
 /// All members except tombstones, in the order of probes.
@@ -118,6 +120,7 @@ impl Table {
             edited: None,
             members_max,
             version: 0,
+            recoveries: 0,
         }
     }
 
@@ -180,6 +183,10 @@ impl Table {
     /// The counter also increases when a member is excluded from the steady view or readmitted.
     pub(crate) fn version(&self) -> u64 {
         self.version
+    }
+
+    pub(crate) const fn recoveries(&self) -> u64 {
+        self.recoveries
     }
 
     /// Increments the table's version. Call this after changing a member's meta, protocol versions or exclusion.
@@ -314,6 +321,7 @@ impl Table {
     pub(crate) fn set_state(&mut self, id: MemberId, state: MemberState, now: Instant) {
         debug_assert!(state != MemberState::Suspect, "a suspect has a suspicion");
         let Some(record) = self.get_mut(id) else { return };
+        let has_recovered = record.state == MemberState::Suspect && state.is_live();
         let was_live = record.state.is_live();
         record.state = state;
         record.since = now;
@@ -324,6 +332,7 @@ impl Table {
             self.revive(id);
         }
         self.version += u64::from(was_live != state.is_live());
+        self.recoveries += u64::from(has_recovered);
     }
 
     /// Makes a live member a suspect.
