@@ -325,6 +325,8 @@ pub(crate) struct Progress<'a> {
     pub(crate) has_heartbeat: bool,
     /// Whether the origin should answer with a heartbeat. Flag 2.
     pub(crate) wants_heartbeat: bool,
+    /// Whether the recipient, which need not be the origin, should answer with a [`FeedStart`]. Flag 4.
+    pub(crate) wants_start: bool,
     pub(crate) sender: &'a [u8],
 }
 
@@ -340,6 +342,7 @@ impl<'a> Progress<'a> {
             settled,
             has_heartbeat: flags & 1 != 0,
             wants_heartbeat: flags & 2 != 0,
+            wants_start: flags & 4 != 0,
             sender: body.rest(),
         })
     }
@@ -374,13 +377,23 @@ impl<'a> FeedStatus<'a> {
             Self::Progress(progress) => {
                 sink.put(&progress.feed.to_be_bytes())?;
                 put_numbers(sink, [progress.needed_from, progress.settled])?;
-                sink.put(&[
-                    u8::from(progress.has_heartbeat) | u8::from(progress.wants_heartbeat) << 1
-                ])?;
+                sink.put(&[u8::from(progress.has_heartbeat)
+                    | u8::from(progress.wants_heartbeat) << 1
+                    | u8::from(progress.wants_start) << 2])?;
             }
         }
         sink.put(self.sender())
     }
+}
+
+/// The first broadcast of a feed that the sender knows of. Only a member that has asked gets this message, because release
+/// 0.1.6 cannot decode it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct FeedStart<'a> {
+    pub(crate) position: Position,
+    /// Time since the origin started that broadcast, in milliseconds.
+    pub(crate) age_ms: u32,
+    pub(crate) origin: &'a [u8],
 }
 
 /// The range `first..end` of a feed's serials that a member has cached. Some serials in the range may be missing.
@@ -394,6 +407,20 @@ pub(crate) struct Offer {
 }
 
 impl Offer {
+    /// Returns the empty offer by which a member names the end of another origin's feed, of which it has no copies left.
+    ///
+    /// Such an offer counts its age in units of 2 s. The highest value is left to the origin's own empty offer.
+    pub(crate) fn witnessed(feed: u64, end: u32, age: Duration) -> Self {
+        let units = u8::try_from(age.as_secs() / 2).unwrap_or(u8::MAX).min(u8::MAX - 1);
+        Self { feed, first: end, end, age_tenths: units }
+    }
+
+    /// Returns the age of the last broadcast, if this offer is [from a witness](Self::witnessed).
+    pub(crate) fn witnessed_age(self) -> Option<Duration> {
+        (self.first == self.end && self.age_tenths < u8::MAX)
+            .then(|| Duration::from_secs(2) * self.age_tenths.into())
+    }
+
     /// Returns the empty offer that marks the end of the answer to a request.
     pub(crate) const fn end_of_answer(feed: u64) -> Self {
         Self { feed, first: 0, end: 0, age_tenths: 0 }
@@ -493,6 +520,8 @@ pub(crate) enum RelayControl<'a> {
     Offers(Entries<'a, Offer>),
     /// Asks for missing bytes of a feed.
     Request { feed: u64, ranges: Entries<'a, MissingRange> },
+    /// Says when a feed began, so that the recipient can tell its losses from the time before its join.
+    FeedStart(FeedStart<'a>),
 }
 
 impl<'a> RelayControl<'a> {
@@ -521,6 +550,11 @@ impl<'a> RelayControl<'a> {
             6 => Self::Request { feed: body.u64(WHAT)?, ranges: Entries::decode(body.rest())? },
             7 => Self::Detour { to: body.u32(WHAT)?, status: heartbeat(&mut body)? },
             8 => Self::Detour { to: body.u32(WHAT)?, status: progress(&mut body)? },
+            9 => Self::FeedStart(FeedStart {
+                position: Position { feed: body.u64(WHAT)?, serial: body.u32(WHAT)? },
+                age_ms: body.u32(WHAT)?,
+                origin: body.rest(),
+            }),
             _ => return Err(DecodeError::OutOfRange { what: WHAT }),
         })
     }
@@ -540,6 +574,7 @@ impl<'a> RelayControl<'a> {
                 (7, heartbeat.recipient)
             }
             Self::Detour { status: FeedStatus::Progress(_), .. } => (8, 0),
+            Self::FeedStart(_) => (9, 0),
         };
         Header::put(sink, KIND_CONTROL, flags, Channel(channel))?;
         match self {
@@ -551,6 +586,11 @@ impl<'a> RelayControl<'a> {
                 status.put(sink)
             }
             Self::Request { feed, .. } => sink.put(&feed.to_be_bytes()),
+            Self::FeedStart(FeedStart { position, age_ms, origin }) => {
+                sink.put(&position.feed.to_be_bytes())?;
+                put_numbers(sink, [position.serial, age_ms])?;
+                sink.put(origin)
+            }
             Self::Acks { .. } | Self::Offers(_) => Ok(()),
         }
     }
@@ -624,6 +664,7 @@ mod tests {
             settled: 4,
             has_heartbeat: false,
             wants_heartbeat: true,
+            wants_start: false,
             sender: b"a",
         };
         let number = (feed >> 32) as u32;

@@ -11,6 +11,7 @@ use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
 
+use super::witness::ActivePeriod;
 use super::{Via, origin_name};
 use crate::identity::{BootEpoch, NodeName};
 use crate::membership::member::MemberId;
@@ -56,14 +57,15 @@ impl RepairSource {
 #[derive(Debug, Default)]
 pub(super) struct Feed {
     /// The name of the origin, once a piece or a heartbeat has arrived.
-    origin: Option<NodeName>,
+    pub(super) origin: Option<NodeName>,
     epoch: Option<BootEpoch>,
     /// Whether the origin is an earlier boot of this node. Losses in such a feed are not reported.
     pub(super) is_own: bool,
     /// The serials below this one are known to exist.
     end: u32,
     /// No serial from this one on has arrived.
-    arrived_end: u32,
+    pub(super) arrived_end: u32,
+    pub(super) period: Option<ActivePeriod>,
     /// The origin has finished sending all serials below this one. A missing lower serial is therefore lost, not late.
     pub(super) settled: u32,
     /// The application has been given this serial out of order. Later broadcasts do not wait for those before it.
@@ -76,6 +78,8 @@ pub(super) struct Feed {
     since_join_from: Option<u32>,
     /// The missing broadcasts below this serial are replays, as far as they are not owed.
     pub(super) replays_end: u32,
+    /// A witness has said that the broadcasts below this serial are too old for any cache but that of their origin.
+    pub(super) expired_end: u32,
     pub(super) has_heartbeat: bool,
     /// The time from which a new member may ask for a heartbeat again.
     pub(super) next_inquiry_at: Instant,
@@ -103,6 +107,17 @@ pub(super) struct Feed {
 impl Feed {
     pub(super) fn find_origin(&self, table: &Table) -> Option<MemberId> {
         table.find(self.origin.as_ref()?.as_bytes())
+    }
+
+    /// Returns whether the origin is gone, or shows no boot epoch and so may be a successor that knows nothing of this feed.
+    pub(super) fn may_be_orphaned(&self, table: &Table) -> bool {
+        let record = self.find_origin(table).and_then(|id| table.get(id));
+        !self.is_origin_running(table) || record.is_some_and(|record| record.advert().is_none())
+    }
+
+    /// Returns the first serial whose loss is reported.
+    fn reported_from(&self) -> u32 {
+        self.since_join_from.unwrap_or(u32::MAX).min(self.owed_from)
     }
 
     fn is_origin_running(&self, table: &Table) -> bool {
@@ -145,6 +160,10 @@ impl Feeds {
 
     pub(super) fn get_mut(&mut self, feed: u64) -> Option<&mut Feed> {
         self.feeds.get_mut(&feed)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (u64, &Feed)> {
+        self.feeds.iter().map(|(&feed, state)| (feed, state))
     }
 
     /// Iterates over the gaps of a feed that end after `serial`, each with its first serial.
@@ -255,6 +274,24 @@ impl Feeds {
         }
     }
 
+    /// Returns whether this node lacks broadcasts of a feed, and does not count them because they may predate its join.
+    pub(super) fn has_uncounted(&self, feed: u64) -> bool {
+        self.get(feed).is_some_and(|state| {
+            state.lost_unowed > 0
+                || self.first_missing(feed, 0).is_some_and(|first| first < state.reported_from())
+        })
+    }
+
+    /// Like [`note_since_join`](Self::note_since_join), but also counts the broadcasts that have been given up already.
+    pub(super) fn count_losses_from(&mut self, position: Position, origin: NodeName) {
+        self.note_since_join(position);
+        let Some(state) = self.feeds.get_mut(&position.feed) else { return };
+        state.origin.get_or_insert(origin);
+        state.lost += u64::from(state.lost_unowed.saturating_sub(position.serial));
+        state.lost_unowed = state.lost_unowed.min(position.serial);
+        self.lossy.insert(position.feed);
+    }
+
     /// Records the arrival of a requested piece. Returns for how long this node has been fetching the owed broadcasts
     /// that were settled together with it.
     pub(super) fn on_repaired(&mut self, now: Instant, position: Position) -> Duration {
@@ -297,6 +334,7 @@ impl Feeds {
         if !core::mem::replace(&mut state.has_heartbeat, true) {
             // At most `owed_from` of the broadcasts that were given up without a report were really not owed.
             state.lost += u64::from(state.lost_unowed.saturating_sub(owed_from));
+            state.lost_unowed = state.lost_unowed.min(owed_from);
             state.owed_from = state.owed_from.min(owed_from);
             self.lossy.insert(feed);
         }
@@ -343,10 +381,19 @@ impl Feeds {
         }
     }
 
+    /// Gives up the broadcasts that only the origin could still have, unless it runs and has promised them since `then`.
+    pub(super) fn give_up_expired(&mut self, feed: u64, then: Instant, table: &Table) {
+        if let Some(state) = self.get(feed)
+            && state.expired_end > 0
+            && (state.promised_at < then || !state.is_origin_running(table))
+        {
+            self.give_up(feed, 0..state.expired_end);
+        }
+    }
+
     fn count_loss(&mut self, feed: u64, serials: Range<u32>) {
         let Some(state) = self.feeds.get_mut(&feed).filter(|state| !state.is_own) else { return };
-        let reported_from = state.since_join_from.unwrap_or(u32::MAX).min(state.owed_from);
-        let first_reported = reported_from.clamp(serials.start, serials.end);
+        let first_reported = state.reported_from().clamp(serials.start, serials.end);
         state.lost_unowed = state.lost_unowed.saturating_add(first_reported - serials.start);
         state.lost += u64::from(serials.end - first_reported);
         self.lossy.insert(feed);

@@ -39,6 +39,7 @@
 //! | `reassembly`, `sequencer` | incomplete payloads, and the order of delivery |
 //! | `feeds`, `repair`, `wants` | the detection of missed broadcasts, requests for them, and their priorities |
 //! | `archive`, `supply` | recent broadcasts, and answers to requests |
+//! | `witness` | the counting of losses that no heartbeat covers |
 //! | `regions`, `anchors` | the choice of this node's region |
 
 mod anchors;
@@ -70,6 +71,7 @@ mod supply;
 mod transport;
 mod uplink;
 mod wants;
+mod witness;
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -106,6 +108,7 @@ use regions::Regions;
 use roll_call::RollCall;
 use sequencer::Sequencer;
 use status::Via;
+use witness::{ActivePeriod, Witness};
 
 /// A single payload may take at most the route's memory limit divided by this.
 const PAYLOAD_SHARE: usize = 4;
@@ -165,6 +168,11 @@ pub(super) struct RelayRoute {
     /// The counts for the drain, once this node has begun to leave.
     drain: Option<DrainCounts>,
     requests: Requests,
+    witness: Witness,
+    /// The time at which this node first listed another member. Its first attempt to join may have been much earlier.
+    member_since: Option<Instant>,
+    /// The period in which this node has broadcast as a member.
+    own_period: Option<ActivePeriod>,
     /// This node in the member table, once the table has been read.
     me: Option<MemberId>,
     /// The acks for all of this node's broadcasts below this serial are back.
@@ -210,6 +218,9 @@ impl RelayRoute {
             roll_call: RollCall::default(),
             drain: None,
             requests: Requests::default(),
+            witness: Witness::default(),
+            member_since: None,
+            own_period: None,
             me: None,
             settled: 0,
             started_at: None,
@@ -236,6 +247,9 @@ impl RelayRoute {
             self.members = Some((table.version(), OtherMembers::of(table)));
             self.regions.reconcile(cx, table, me);
             self.me = Some(me);
+            if table.live() > 1 {
+                self.member_since.get_or_insert(cx.now);
+            }
             if self.started_at.is_some() {
                 self.reconcile_audience(cx, table);
             }
@@ -277,6 +291,7 @@ impl RelayRoute {
                 let handled = self.on_detour(cx, table, from, to, status);
                 cx.stats.controls_refused += u64::from(handled.is_none());
             }
+            (RelayControl::FeedStart(start), _) => self.on_feed_start(cx.now, start),
             (RelayControl::Offers(offers), Some(member)) => {
                 self.on_offers(cx, table, member, offers);
             }
@@ -394,6 +409,7 @@ impl RelayRoute {
         self.follow_up(cx, table);
         self.release_overdue(cx.now);
         self.repair(cx, table);
+        self.sweep_witnessed(cx, table);
     }
 
     /// Advances the choice of this node's region by one tick. Returns the node's region and its role in that region.

@@ -16,6 +16,7 @@ use super::duties::{Duty, DutyId};
 use super::history::History;
 use super::peers::Fitness;
 use super::roll_call::RollCall;
+use super::witness::ActivePeriod;
 use super::{COPIES_MAX, PAYLOAD_SHARE, RUMOR_OVERHEAD, RelayRoute, Via};
 use crate::broadcast::DrainStatus;
 use crate::broadcast::rumor::{Rumor, RumorKey};
@@ -123,6 +124,9 @@ impl RelayRoute {
                 self.forwarder.delegate(cx, table, id, fragment);
             }
             if let Some(rumor) = completes {
+                if self.member_since.is_some() {
+                    ActivePeriod::extend(&mut self.own_period, serial, rumor.received_at);
+                }
                 self.history.push(cx.now, serial, Arc::clone(&rumor));
                 self.archive.insert(position, rumor, cx.now, self.bytes_max);
             }
@@ -274,6 +278,7 @@ impl RelayRoute {
             self.audience = Audience::default();
             self.roll_call = RollCall::default();
             self.settled = 0;
+            self.own_period = None;
             self.reconcile_audience(cx, table);
         }
     }
@@ -360,6 +365,9 @@ impl RelayRoute {
         via: Via,
     ) {
         let Progress { feed, needed_from, settled, has_heartbeat, wants_heartbeat, .. } = progress;
+        if progress.wants_start {
+            self.send_feed_start(cx.now, table, from, feed);
+        }
         if feed != self.backlog.feed() {
             return;
         }

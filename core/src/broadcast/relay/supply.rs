@@ -29,7 +29,8 @@ impl RelayRoute {
     }
 
     pub(in crate::broadcast) fn has_offers(&self, cx: &Context) -> bool {
-        (!self.archive.is_empty() || self.has_own_offer(cx.now)) && cx.params.repair.is_some()
+        (!self.archive.is_empty() || self.has_own_offer(cx.now) || self.witness.has_offers())
+            && cx.params.repair.is_some()
     }
 
     /// Returns the offers that fit `room` bytes.
@@ -54,6 +55,7 @@ impl RelayRoute {
                 age_tenths: u8::MAX,
             });
         }
+        offers.extend(self.witness.next_offers(max - offers.len()));
         offers
     }
 

@@ -153,3 +153,21 @@ fn holders_that_meet_while_udp_is_blocked_find_each_other() {
         Ok(())
     });
 }
+
+#[test]
+fn a_member_that_restarts_before_its_network_does_not_count_the_losses_of_its_predecessor() {
+    simulate(0..2, async |sim| {
+        let [ada, _bob] = start_pair().await;
+        sim.crash("bob").await;
+        ada.broadcast(CHANNEL, b"news").await?;
+        sleep(MINUTE).await;
+        let bob = start("bob", 2).await;
+        sim.partition(&["bob"]);
+        bob.join_hosts(["ada:7946"]).await.unwrap_err();
+        sleep(MINUTE).await;
+        sim.heal();
+        sleep(2 * MINUTE).await;
+        assert_eq!(bob.call(|node, _| (node.live_members(), node.stats().rumors_missed)), (2, 0));
+        Ok(())
+    });
+}
