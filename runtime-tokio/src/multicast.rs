@@ -18,7 +18,7 @@ pub use self::event::GroupEvent;
 use crate::Cluster;
 use crate::environment::entropy;
 use crate::participation::ParticipationError;
-use crate::shared::machines::{EventHandler, MachineHandle, MachineKind, NextStep, UnreadQueue};
+use crate::shared::machines::{EventHandler, MachineHandle, NextStep, UnreadQueue};
 
 /// Maximum size in bytes of unread messages.
 const UNREAD_MAX: usize = 64 << 20;
@@ -55,7 +55,7 @@ impl Cluster {
     ///
     /// All members of the group receive each message once, despite packet loss. If some messages are no longer
     /// available, a member gets [`GroupEvent::Missed`] in their place. The participants recognise each other by an
-    /// internal tag.
+    /// internal tag, which takes up to 17 bytes more than the name.
     ///
     /// With a total order, delivery starts when `members` participants are present, and continues while a majority is
     /// alive. A member that [leaves](Self::leave) no longer counts, so the group can shrink to one member and grow
@@ -101,20 +101,13 @@ impl Cluster {
                 }
             }
         };
-        let handle = MachineHandle::begin(
+        MachineHandle::join_group(
             Arc::clone(self.shared()),
-            (MachineKind::Group, name),
-            |now, own| Multicast::new(now, own, &settings),
+            name,
+            settings,
             handle_event(push_event),
-        )?;
-        handle.drain_on_leave(name);
-        if self.shared().lock().node.local().advert.is_none() {
-            tracing::warn!(
-                group = name,
-                "this member's tags do not show its boot epoch, so the group can lose its messages after a restart under the same name: shorten the tags by 38 bytes"
-            );
-        }
-        Ok(Group(handle))
+        )
+        .map(Group)
     }
 }
 

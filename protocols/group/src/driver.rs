@@ -5,6 +5,7 @@
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 
@@ -16,6 +17,7 @@ use rumormill::{
 
 use crate::codec::{Malformed, Reader, Write as _};
 use crate::machine::{Machine, Output, Peer};
+use crate::multicast::{Multicast, Settings};
 
 /// Version of the message format. Other versions are refused.
 const VERSION: u8 = 1;
@@ -24,6 +26,9 @@ pub const GROUP_LEN_MAX: usize = 64;
 
 /// Predicate that decides whether a member of the cluster belongs to the group.
 pub type Belongs = Box<dyn Fn(&Member<'_>) -> bool + Send>;
+
+/// Closure that restarts a machine under another identity.
+type Restart<M> = Box<dyn FnOnce(&mut M, Peer) + Send>;
 
 /// Driver that runs a machine on a node.
 ///
@@ -36,6 +41,10 @@ pub struct MachineDriver<M> {
     group: Bytes,
     own: Peer,
     belongs: Belongs,
+    /// The key of the tag in which the members publish their epochs, if they do.
+    epoch_tag: Option<String>,
+    /// This is set while our identity is provisional. Nobody must learn that identity, so no frames pass in that time.
+    restart: Option<Restart<M>>,
     members: BTreeSet<Peer>,
     dead: BTreeSet<NodeName>,
     /// For each member, the ids and hashes of the long frames that may still be in the node's queue, oldest first.
@@ -65,6 +74,38 @@ pub fn peer(member: &Member<'_>) -> Peer {
     Peer { name: member.name.clone(), epoch }
 }
 
+impl MachineDriver<Multicast> {
+    /// Creates the driver of a group whose members have this tag. Publish the epoch of [`own`](Self::own) in hexadecimal as
+    /// the tag's value, and check after each [`poll`](Self::poll) whether that epoch has changed.
+    ///
+    /// The group can then tell the boots of a member apart even if its other tags leave no room for the node's advert. Release
+    /// 0.1.6 leaves the value empty, and knows such a member only under the epoch 0. A member without an advert therefore
+    /// falls back to that epoch if it finds an empty value among the first members that it meets.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_tag(
+        node: &Node,
+        now: Instant,
+        channel: Channel,
+        tag: &str,
+        settings: Settings,
+    ) -> Self {
+        let mut own = peer(&node.local());
+        let mut restart: Option<Restart<Multicast>> = None;
+        if node.local().advert.is_none() {
+            // Room is scarce, so this epoch has only six digits.
+            let [.., a, b, c] = settings.seed;
+            own.epoch = BootEpoch(u32::from_be_bytes([0, a.max(0x10), b, c]));
+            restart = Some(Box::new(move |machine, own| machine.restart_as(own, &settings)));
+        }
+        let key = String::from(tag);
+        let belongs = Box::new(move |member: &Member<'_>| member.tag(&key).is_some());
+        let make = |_| Multicast::new(now, own.clone(), &settings);
+        let driver = Self::new(node, channel, tag, belongs, make);
+        Self { own, epoch_tag: Some(tag.into()), restart, ..driver }
+    }
+}
+
 impl<M: Machine> MachineDriver<M> {
     /// Creates a driver for the machine that `make` returns. `make` receives the identity of the local member.
     ///
@@ -88,6 +129,8 @@ impl<M: Machine> MachineDriver<M> {
             group: Bytes::copy_from_slice(group.as_bytes()),
             own,
             belongs,
+            epoch_tag: None,
+            restart: None,
             members: BTreeSet::new(),
             dead: BTreeSet::new(),
             queued: BTreeMap::new(),
@@ -156,7 +199,7 @@ impl<M: Machine> MachineDriver<M> {
             return Ok(false);
         }
         let from = Peer::read(&mut reader)?;
-        if from != self.own {
+        if from != self.own && self.restart.is_none() {
             let body = frame.slice(frame.len() - reader.len()..);
             self.machine.handle_message(now, &from, &body)?;
         }
@@ -175,6 +218,7 @@ impl<M: Machine> MachineDriver<M> {
     /// Runs the machine's timers and sends its messages. Returns the next event for the application, if any.
     pub fn poll(&mut self, node: &mut Node, now: Instant) -> Option<M::Event> {
         if core::mem::take(&mut self.is_stale) {
+            self.settle_identity(node);
             self.update_members(node, now);
         }
         if self.wake_at.is_some_and(|at| at <= now) {
@@ -183,6 +227,7 @@ impl<M: Machine> MachineDriver<M> {
         }
         loop {
             match self.machine.poll_output() {
+                Output::Broadcast(_) if self.restart.is_some() => {}
                 Output::Send(to, body) => self.send(node, now, &to, &self.frame(&body)),
                 Output::Broadcast(body) => self.broadcast(node, now, &self.frame(&body)),
                 Output::Event(event) => return Some(event),
@@ -194,13 +239,41 @@ impl<M: Machine> MachineDriver<M> {
         }
     }
 
+    fn read_tagged_epoch(&self, member: &Member<'_>) -> Option<BootEpoch> {
+        u32::from_str_radix(member.tag(self.epoch_tag.as_ref()?)?, 16).ok().map(BootEpoch)
+    }
+
+    fn identify(&self, member: &Member<'_>) -> Peer {
+        match self.read_tagged_epoch(member) {
+            // Our own tag may not show a new epoch yet.
+            Some(_) if *member.name == self.own.name => self.own.clone(),
+            Some(epoch) => Peer { name: member.name.clone(), epoch },
+            None => peer(member),
+        }
+    }
+
+    /// Makes a provisional identity final, once the group has another member.
+    fn settle_identity(&mut self, node: &Node) {
+        let others =
+            || node.members().live().filter(|it| *it.name != self.own.name && (self.belongs)(it));
+        if self.restart.is_none() || others().next().is_none() {
+            return;
+        }
+        let must_fall_back = others().any(|member| self.read_tagged_epoch(&member).is_none());
+        if let Some(restart) = self.restart.take().filter(|_| must_fall_back) {
+            self.own.epoch = peer(&node.local()).epoch;
+            self.dead.clear();
+            restart(&mut self.machine, self.own.clone());
+        }
+    }
+
     /// Passes any changes of the live and dead members to the machine.
     fn update_members(&mut self, node: &Node, now: Instant) {
         let group = || node.members().filter(|member| (self.belongs)(member));
         let dead = group().filter(|member| member.state == MemberState::Dead);
         let dead: BTreeSet<NodeName> = dead.map(|member| member.name.clone()).collect();
         let live = group().filter(|member| member.state.is_live());
-        let mut live: BTreeSet<Peer> = live.map(|member| peer(&member)).collect();
+        let mut live: BTreeSet<Peer> = live.map(|member| self.identify(&member)).collect();
         live.insert(self.own.clone());
         // When a member dies or returns, we add it to its new set before we remove it from the old one. If it were in
         // neither set, the machine would briefly compute too small a quorum.

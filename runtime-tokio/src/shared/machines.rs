@@ -8,21 +8,21 @@
 //!
 //! To avoid deadlocks, code that needs both locks always locks the node before a machine.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll, Waker};
 use std::{fmt, io};
 
 use rumormill::wire::tags::Advert;
-use rumormill::{Channel, Event, Instant, Member, MetaError, Node, Tags};
+use rumormill::{BootEpoch, Channel, Event, Instant, Member, MetaError, Node, Tags};
 use rumormill_group::driver::GROUP_LEN_MAX;
 use rumormill_group::election::{Election, Leadership};
-use rumormill_group::multicast::{LeaveStatus, Multicast};
+use rumormill_group::multicast::{LeaveStatus, Multicast, Settings};
 use rumormill_group::{Machine, MachineDriver, Peer};
 
 use super::Shared;
-use super::tags::compose_meta;
+use super::tags::{compose_meta, format_epoch, has_room_for_advert};
 use crate::figures::Figures;
 use crate::multicast::event::GroupEvent;
 use crate::participation::ParticipationError;
@@ -178,6 +178,7 @@ type RunningElection = RunningMachine<Election, Option<Leadership>>;
 /// A multicast group. It outlives the application's handle until this member has drained and given up its seat.
 struct JoinedGroup {
     name: String,
+    tag: String,
     running: Arc<Mutex<RunningMachine<Multicast, GroupEvent>>>,
 }
 
@@ -208,6 +209,10 @@ impl JoinedGroup {
 pub(crate) struct Machines {
     all: Vec<(String, Weak<dyn MachineTask>)>,
     groups: Vec<JoinedGroup>,
+    /// For the tag of each group, the epoch under which this member takes part. It is published as the tag's value.
+    epochs: BTreeMap<String, BootEpoch>,
+    /// Whether one of those epochs is not the one in the node's advert, so that only the group's tag can show it.
+    has_own_epoch: bool,
     /// The elections of this member, each with its tag.
     elections: Vec<(String, Weak<Mutex<RunningElection>>)>,
     /// The tags of the elections from which this member has withdrawn, although their machines still run.
@@ -294,6 +299,7 @@ impl Machines {
         }
         self.refresh_tags(node, now);
         self.each().for_each(|work| work.turn(node, now, shared));
+        self.follow_epochs();
         self.remove_dropped_groups();
         self.refresh_tags(node, now);
         self.was_backlogged = node.is_backlogged();
@@ -316,6 +322,21 @@ impl Machines {
             if election.upgrade().is_some_and(|it| lock(&it).driver.machine.retire(now)) {
                 self.withdrawn.insert(tag);
                 self.checked_meta = None;
+            }
+        }
+    }
+
+    /// Notices the groups that have fallen back to the epoch under which release 0.1.6 knows this member.
+    fn follow_epochs(&mut self) {
+        for group in self.groups.iter().filter(|_| self.has_own_epoch) {
+            let epoch = lock(&group.running).driver.own().epoch;
+            if let Some(published) = self.epochs.get_mut(&group.tag).filter(|it| **it != epoch) {
+                *published = epoch;
+                self.checked_meta = None;
+                tracing::warn!(
+                    group = group.name,
+                    "another member may run release 0.1.6, so the group can lose this member's messages after a restart under the same name: upgrade all members, or shorten the tags by 38 bytes"
+                );
             }
         }
     }
@@ -379,8 +400,19 @@ impl Machines {
         own: impl Iterator<Item = (&'a str, &'a str)>,
     ) -> Result<Vec<u8>, MetaError> {
         let published = self.all.iter().filter(|(name, _)| !self.withdrawn.contains(name));
-        let required: Vec<_> = own.chain(published.map(|(name, _)| (&**name, ""))).collect();
-        compose_meta(&required, self.has_maps)
+        let mut required: Vec<_> =
+            own.chain(published.clone().map(|(name, _)| (&**name, ""))).collect();
+        let without_epochs = compose_meta(&required, self.has_maps)?;
+        let epochs: Vec<_> = published
+            .filter_map(|(name, _)| Some((name, format_epoch(*self.epochs.get(name)?))))
+            .collect();
+        required.extend(epochs.iter().map(|(name, epoch)| (name.as_str(), epoch.as_str())));
+        let meta = compose_meta(&required, self.has_maps)?;
+        // Epochs that only repeat the advert must not crowd it out, because elections and release 0.1.6 depend on it.
+        let omits_epochs = !self.has_own_epoch
+            && has_room_for_advert(&without_epochs)
+            && !has_room_for_advert(&meta);
+        Ok(if omits_epochs { without_epochs } else { meta })
     }
 
     /// Sets the application's tags, and adds those of the machines.
@@ -479,10 +511,21 @@ impl MachineHandle<Election, Option<Leadership>> {
 }
 
 impl MachineHandle<Multicast, GroupEvent> {
-    /// Makes the group drain when this handle is dropped or the member leaves.
-    pub(crate) fn drain_on_leave(&self, name: &str) {
-        let group = JoinedGroup { name: name.to_owned(), running: Arc::clone(&self.running) };
-        self.shared.call(|state, _| state.machines.groups.push(group));
+    /// Joins a group, which drains when this handle is dropped or the member leaves.
+    pub(crate) fn join_group(
+        shared: Arc<Shared>,
+        name: &str,
+        settings: Settings,
+        handle_event: EventHandler<Multicast, GroupEvent>,
+    ) -> io::Result<Self> {
+        let kind = MachineKind::Group;
+        let make_driver =
+            |node: &Node, now, tag: &str| MachineDriver::for_tag(node, now, CHANNEL, tag, settings);
+        let handle = Self::begin_with_driver(shared, (kind, name), make_driver, handle_event)?;
+        let running = Arc::clone(&handle.running);
+        let group = JoinedGroup { name: name.to_owned(), tag: kind.tag(name)?, running };
+        handle.shared.call(|state, _| state.machines.groups.push(group));
+        Ok(handle)
     }
 }
 
@@ -494,12 +537,28 @@ impl<M: Machine + Send + 'static, T: Send + 'static> MachineHandle<M, T> {
         make: impl FnOnce(Instant, Peer) -> M,
         handle_event: EventHandler<M, T>,
     ) -> io::Result<Self> {
+        let make_driver = |node: &Node, now, name: &str| {
+            let tag = name.to_owned();
+            let belongs = Box::new(move |member: &Member<'_>| member.tag(&tag).is_some());
+            MachineDriver::new(node, CHANNEL, name, belongs, |own| make(now, own))
+        };
+        Self::begin_with_driver(shared, (kind, name), make_driver, handle_event)
+    }
+
+    fn begin_with_driver(
+        shared: Arc<Shared>,
+        (kind, name): (MachineKind, &str),
+        make_driver: impl FnOnce(&Node, Instant, &str) -> MachineDriver<M>,
+        handle_event: EventHandler<M, T>,
+    ) -> io::Result<Self> {
         let name = kind.tag(name)?;
         let running = shared.call(|state, now| {
-            let make = |own| make(now, own);
-            let tag = name.clone();
-            let belongs = Box::new(move |member: &Member<'_>| member.tag(&tag).is_some());
-            let driver = MachineDriver::new(&state.node, CHANNEL, &name, belongs, make);
+            let driver = make_driver(&state.node, now, &name);
+            // A second call for a group fails below, and must not change the epoch of the first.
+            if kind == MachineKind::Group && !state.machines.left.contains(&name) {
+                state.machines.epochs.insert(name.clone(), driver.own().epoch);
+                state.machines.has_own_epoch |= state.node.local().advert.is_none();
+            }
             let has_ended = state.listeners.has_ended();
             let (unread, waiting) = (UnreadQueue::new(), Vec::new());
             let running = RunningMachine {

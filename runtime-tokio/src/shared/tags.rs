@@ -3,9 +3,9 @@
 //! The tags of the application, of elections and of groups are required, and must all fit. The tag that announces maps
 //! is optional, because members also ask each other about their maps. So that tag uses only the space that is left over.
 
-use rumormill::MetaError;
 use rumormill::wire::META_LEN_MAX;
 use rumormill::wire::tags::{Advert, write_tags};
+use rumormill::{BootEpoch, MetaError};
 
 /// Tag of the members that have maps and answer questions about them.
 pub(crate) const MAPS_TAG: &str = "in:m";
@@ -27,6 +27,16 @@ pub(super) fn compose_meta(
         return Ok(meta);
     }
     write_tags(required).ok_or(MetaError::OwnTag)
+}
+
+pub(super) fn has_room_for_advert(meta: &[u8]) -> bool {
+    Advert { capabilities: 0, epoch: BootEpoch(0), zone: 0 }.add_to(meta).is_some()
+}
+
+/// Formats an epoch as the value of a group's tag.
+pub(super) fn format_epoch(BootEpoch(epoch): BootEpoch) -> String {
+    // With fixed widths, tags that fit at one start also fit at the next.
+    if epoch >> 24 == 0 { format!("{epoch:06x}") } else { format!("{epoch:08x}") }
 }
 
 #[cfg(test)]

@@ -313,6 +313,23 @@ impl Multicast {
         self.open.len() + parcels.map(|parcel| parcel.messages.len()).sum::<usize>()
     }
 
+    /// Starts again under another identity, and keeps the undelivered messages. No other member must know the old identity.
+    pub(crate) fn restart_as(&mut self, own: Peer, settings: &Settings) {
+        let old = core::mem::replace(self, Self::new(self.now, own, settings));
+        let log = old.logs.get(&old.own).into_iter();
+        for parcel in log.flat_map(|log| log.between(log.delivered + 1, u64::MAX)) {
+            self.open.clone_from(&parcel.messages);
+            self.close_parcel();
+        }
+        self.open = old.open;
+        self.open_len = old.open_len;
+        self.events = old.events;
+        self.serves = old.serves;
+        if old.leave.is_some() {
+            self.leave(old.now);
+        }
+    }
+
     /// State of the total order, if used.
     #[must_use]
     pub const fn total(&self) -> Option<&Total> {
