@@ -40,6 +40,7 @@ impl App for Member {
         let (Some(map), Some(discovery)) = (&mut self.map, &mut self.discovery) else { return };
         ctl.call(|node, now| {
             discovery.turn(node, now);
+            discovery.check_silence(node, now, MAP, false);
             map.set_holders(time(now), discovery.holders(MAP));
             map.turn(node, time(now));
         });
@@ -215,4 +216,30 @@ fn a_healthy_program_without_maps_or_tags_keeps_a_map_incomplete_for_less_than_a
         })
     });
     assert_eq!([counts[5], counts[19]], [(1, 0), (0, 1)]);
+}
+
+#[test]
+fn neither_blocked_streams_nor_changing_metadata_prolong_the_wait_for_a_member_without_maps() {
+    for (blocks_streams, limit) in [(true, 35), (false, 2)] {
+        let mut world = World::new(0, Network::default());
+        let bob = world.spawn(Spawn::numbered(0, Params::quick()), Member::default());
+        let set_meta = |world: &mut World<Member>| {
+            world.call(bob, |ctl, _| ctl.call(|node, now| node.set_meta(now, b"{}")).unwrap());
+        };
+        set_meta(&mut world);
+        let ada = add_member(&mut world, Params::quick());
+        let is_waiting = |world: &World<Member>| {
+            world.app(ada).unwrap().discovery.as_ref().unwrap().count_awaited(MAP) > 0
+        };
+        assert!(world.run_until(TIMEOUT, is_waiting));
+        for _ in 0..limit * 4 {
+            if blocks_streams {
+                world.network_mut().streams.black_holes = Ratio::ONE;
+            } else {
+                set_meta(&mut world);
+            }
+            world.run_for(Duration::from_millis(250));
+        }
+        assert!(!is_waiting(&world), "{blocks_streams}");
+    }
 }

@@ -97,6 +97,7 @@ fn fingerprint(member: &Member<'_>) -> Fingerprint {
 #[derive(Debug)]
 struct MemberMaps {
     fingerprint: Fingerprint,
+    addr: SocketAddr,
     /// Time at which the member was met with this fingerprint.
     met_at: Instant,
     has_spoken: bool,
@@ -321,7 +322,18 @@ impl Discovery {
             let fingerprint = fingerprint(&member);
             let mut known = match before.remove(member.name) {
                 Some(known) if known.fingerprint == fingerprint => known,
-                earlier => self.meet_member(now, fingerprint, earlier),
+                // A stranger whose metadata keeps changing must not restart the waits for it. We only ask it again.
+                Some(mut known)
+                    if known.is_stranger()
+                        && known.addr == member.addr
+                        && known.fingerprint.1.is_err()
+                        && matches!(fingerprint, (Support::Unknown, Err(_))) =>
+                {
+                    known.fingerprint = fingerprint;
+                    (known.attempts, known.ask_at, self.wake_at) = (0, Some(now), Some(now));
+                    known
+                }
+                earlier => self.meet_member(now, fingerprint, member.addr, earlier),
             };
             known.may_lack_tag =
                 member.advert.is_none() || member.meta.len() + TAG_ROOM > META_LEN_MAX;
@@ -338,6 +350,7 @@ impl Discovery {
         &mut self,
         now: Instant,
         fingerprint: Fingerprint,
+        addr: SocketAddr,
         earlier: Option<MemberMaps>,
     ) -> MemberMaps {
         // We normally keep a member's earlier answers until it answers again, so that the entries that it owns stay
@@ -354,6 +367,7 @@ impl Discovery {
         }
         let mut member = MemberMaps {
             fingerprint,
+            addr,
             met_at: now,
             has_spoken: false,
             may_lack_tag: false,

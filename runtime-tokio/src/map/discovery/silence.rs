@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use rumormill::{Instant, MemberState, MessageId, Node, NodeName};
+use rumormill::{Instant, MemberState, MessageId, Node, NodeName, Reach};
 
 /// Number of questions on a healthy network, and the pause around each. The check then ends within the second for which
 /// opening a map waits.
@@ -72,13 +72,16 @@ impl SilenceCheck {
         if now < self.next_at? {
             return self.next_at;
         }
-        let is_alive =
-            node.member(name.as_bytes()).is_some_and(|it| it.state == MemberState::Alive);
+        let member = node.member(name.as_bytes());
+        let is_alive = member.as_ref().is_some_and(|it| it.state == MemberState::Alive);
+        // Behind a blocked TCP port, each question would take the whole timeout of a stream.
+        let can_acknowledge = member.is_some_and(|it| it.reach != Reach::DatagramsOnly);
         let needed = if self.has_seen_trouble { SLOW_QUESTIONS } else { QUICK_QUESTIONS };
         if node.is_move_pending() || !is_alive {
             self.has_seen_trouble = true;
             self.questions_sent = 0;
         } else if let Some((id, sent_at)) = self.last_question
+            && can_acknowledge
             && node.is_message_pending(name, id)
         {
             if now >= sent_at + ACK_TIMEOUT {
