@@ -94,7 +94,8 @@ impl Cluster {
     /// Waits until a seed has answered, and until this member's [maps](Self::map) have loaded the values of the other
     /// members. If a member stays silent for 10 s, the call succeeds with maps that are
     /// [incomplete](crate::Map::is_incomplete). The member retries each seed in the background, even if this call fails
-    /// or is cancelled. Until a seed answers, the maps of a lone member are incomplete, for at most 30 s.
+    /// or is cancelled. Until a seed answers, the maps of a lone member are incomplete, for at most 30 s. A map that
+    /// has been open for 30 s before the call stays complete in that time.
     ///
     /// A member retries at most 64 seeds. Only the first 64 of the list are used, and they evict the oldest seeds of
     /// earlier calls if necessary.

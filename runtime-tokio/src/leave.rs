@@ -131,10 +131,17 @@ impl Cluster {
         });
         // A handler that hangs must leave time for the handoff, which can begin only after the last write.
         let writes_end_by = start + drain_limit(limit) / 2;
-        // Resigning after the handlers keeps most of them from writing beside the next leader.
-        shared.wait_for_handlers(writes_end_by.min(start + RESIGN_WITHIN)).await;
-        shared.call(|state, now| state.machines.retire_from_elections(now));
-        shared.wait_for_handlers(writes_end_by).await;
+        let handlers = async {
+            // Resigning after the handlers keeps most of them from writing beside the next leader.
+            shared.wait_for_handlers(writes_end_by.min(start + RESIGN_WITHIN)).await;
+            shared.call(|state, now| state.machines.retire_from_elections(now));
+            shared.wait_for_handlers(writes_end_by).await;
+        };
+        tokio::select! {
+            biased;
+            () = handlers => {}
+            () = self.maps().admit_successors() => {}
+        }
         shared.call(|state, _| {
             state.is_leaving = true;
             state.broadcasters.wake_all();

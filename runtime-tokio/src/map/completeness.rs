@@ -74,11 +74,18 @@ pub(super) struct Completeness {
     /// Lowest generation of all copies that this one has met, itself included. A generation is a time of creation.
     oldest_generation: u64,
     has_met_holder: bool,
+    /// The time from which a new join no longer makes this copy wait for a seed.
+    established_at: Instant,
 }
 
 impl Completeness {
-    pub(super) const fn new(generation: u64) -> Self {
-        Self { stage: Stage::Loading, oldest_generation: generation, has_met_holder: false }
+    pub(super) fn new(now: Instant, generation: u64) -> Self {
+        Self {
+            stage: Stage::Loading,
+            oldest_generation: generation,
+            has_met_holder: false,
+            established_at: now + SEED_TIMEOUT,
+        }
     }
 
     pub(super) fn is_complete(&self) -> bool {
@@ -97,8 +104,15 @@ impl Completeness {
         }
     }
 
-    /// Reloads a copy that has met no holder. Call this when a join begins, and when a seed answers, which may be long
-    /// after `join` has failed.
+    /// Makes a new copy wait for the seeds of a join that begins. An older copy is probably in service, and a peer that has
+    /// yet to start is no reason to interrupt that service.
+    pub(super) fn on_join(&mut self, now: Instant) {
+        if now < self.established_at {
+            self.reload_if_alone();
+        }
+    }
+
+    /// Reloads a copy that has met no holder. Call this when a seed answers, which may be long after `join` has failed.
     pub(super) fn reload_if_alone(&mut self) {
         // Established members reach seeds too, whenever a newcomer appears in DNS.
         if !self.has_met_holder {

@@ -11,7 +11,7 @@ use std::{fmt, io};
 
 use rumormill::{Event, EventKind, Instant, MetaError, Node, Sender};
 use tokio::sync::Notify;
-use tokio::time::{Instant as Clock, timeout, timeout_at};
+use tokio::time::{Instant as Clock, sleep, timeout, timeout_at};
 
 use super::agenda::{Agenda, AgendaEntry};
 use super::completeness::{LoadProgress, SeedWait};
@@ -24,6 +24,9 @@ use crate::figures::Figures;
 use crate::shared::Shared;
 use crate::shared::machines::{MachineKind, MachineTask};
 use crate::sync::lock;
+
+/// Interval at which a leaving member looks for successors while its handlers still work.
+const ADMISSION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Handle of all maps of a member.
 #[derive(Clone)]
@@ -210,7 +213,7 @@ impl Maps {
             replication.set_tombstone_limits(state.tombstones);
             state.discovery.add_map(now, name, replication.generation());
             let service =
-                MapService::new(replication, AgendaEntry::new(&self.registry.agenda, name));
+                MapService::new(now, replication, AgendaEntry::new(&self.registry.agenda, name));
             state.services.insert(name.to_owned(), Arc::clone(&service));
             drop(state);
             member.machines.on_map_opened();
@@ -278,7 +281,9 @@ impl Maps {
             }
             // A member that is in a cluster already must not become unready because of a further seed.
             if member.node.live_members() == 1 && state.seeds.begin(now) {
-                state.reload_lone_maps();
+                for service in state.services.values() {
+                    service.update(|map| map.completeness.on_join(now));
+                }
             }
         });
     }
@@ -300,6 +305,29 @@ impl Maps {
         let services = lock(&self.registry.state).services.clone();
         for (name, service) in &services {
             self.load(name, service).await;
+        }
+    }
+
+    /// Lets the node accept the successors that ask for a map which has no other holder, for as long as this future is polled.
+    ///
+    /// The handoff does that too, but begins only after the last write. A successor needs the time before it to load a large map.
+    pub(crate) async fn admit_successors(&self) {
+        loop {
+            self.shared.call(|member, now| {
+                let RegistryState { discovery, services, .. } = &*lock(&self.registry.state);
+                let claimants = discovery.claimants(&member.node, now);
+                // A claimant counts as a holder while its predecessor is still listed.
+                let is_claimed = |holder| claimants.iter().any(|(name, _)| *name == holder);
+                if services.keys().any(|name| discovery.holders(name).into_keys().all(is_claimed)) {
+                    for (name, addr) in claimants {
+                        member.node.admit_successors(now);
+                        if let Some(addr) = addr {
+                            member.node.seek_member(now, &name, addr);
+                        }
+                    }
+                }
+            });
+            sleep(ADMISSION_INTERVAL).await;
         }
     }
 

@@ -41,9 +41,13 @@ pub(super) fn time(now: Instant) -> Time {
 }
 
 impl MapService {
-    pub(super) fn new(replication: Replication, agenda_entry: AgendaEntry) -> Arc<Self> {
+    pub(super) fn new(
+        now: Instant,
+        replication: Replication,
+        agenda_entry: AgendaEntry,
+    ) -> Arc<Self> {
         let state = MapState {
-            completeness: Completeness::new(replication.generation()),
+            completeness: Completeness::new(now, replication.generation()),
             replication,
             agenda_entry,
             watches: Vec::new(),

@@ -227,3 +227,21 @@ fn a_group_on_a_slow_link_queues_one_copy_of_a_message_and_still_delivers_equal_
         Ok(ada.leave_within(LEAVE_LIMIT).await?)
     });
 }
+
+#[test]
+fn a_successor_loads_the_maps_while_a_hung_handler_delays_the_handoff() {
+    simulate(0..2, async |sim| {
+        let [ada, _bob, eve] = start_joined(&sim, HOSTS).await;
+        ada.map("flags").await?.set("key", "value")?;
+        let mut requests = ada.serve(Channel(1))?;
+        let to = ada.name();
+        tokio::spawn(async move { eve.request(&to, Channel(1), b"", MINUTE).await });
+        let _hung = requests.next().await;
+        sim.crash("bob").await;
+        let bob = Cluster::start(NodeOptions::quick("bob", "10.7.0.9:7946")?).await?;
+        let map = bob.map("flags").await?;
+        tokio::spawn(async move { tokio::join!(bob.join_hosts(["ada:7946"]), ada.leave()) });
+        sim.wait_until(7 * SECOND, || map.get("key").is_some()).await;
+        Ok(())
+    });
+}

@@ -133,3 +133,18 @@ fn neither_a_founder_nor_an_established_member_waits_for_a_seed() {
         Ok(())
     });
 }
+
+#[test]
+fn a_lone_holder_that_is_in_service_stays_complete_when_it_joins_an_absent_peer() {
+    simulate(0..1, async |sim| {
+        let ada = sim.start("ada").await;
+        let map = ada.map("flags").await?;
+        sleep(MINUTE).await;
+        for seed in ["10.9.9.9:7946", "ada:7946", "10.9.9.9:7946"] {
+            let _ = ada.join_hosts([seed]).await;
+            assert!(!map.is_incomplete());
+        }
+        assert!(ada.awaits_seed());
+        Ok(())
+    });
+}
