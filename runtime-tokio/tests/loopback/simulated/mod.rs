@@ -1,5 +1,6 @@
 //! Members in virtual time: tests of the simulation itself, and of the library under its faults.
 
+mod absences;
 mod broadcasts;
 mod cache;
 mod determinism;
@@ -13,6 +14,7 @@ mod harness;
 mod host_names;
 mod joining;
 mod leaving;
+mod long_tags;
 mod map_discovery;
 mod map_entries;
 mod map_handoff;

@@ -103,12 +103,6 @@ pub(super) fn check_deliveries(history: &History) -> Verdict {
         };
         let mut reports = record.broadcasts_missed.clone();
         for (_, by, at) in list_missing(OperationKind::Broadcast).filter(|&(_, by, _)| by != to) {
-            // A sender owes no report to a member that it has yet to meet (`docs/limits.md#losses`).
-            if record.paused.contains(&history.processes[by].started_at)
-                && record.paused.contains(&at)
-            {
-                continue;
-            }
             let reported = reports.entry(history.processes[by].name.clone()).or_default();
             require(*reported > 0 && find_fault_end(history, at).is_some(), || {
                 format!("process {to} lacks the broadcast of process {by} at {at:?}")
@@ -170,17 +164,25 @@ pub(super) fn check_reported_misses(history: &History) {
 }
 
 /// Checks that a leave reports only what it may really have lost.
-pub(super) fn check_leave_report(history: &History, process: ProcessId, report: &LeaveError) {
+pub(super) fn check_leave_report(history: &mut History, process: ProcessId, report: &LeaveError) {
     // No step lets a process leave without a reachable heir.
     assert!(report.maps.is_empty(), "process {process} has an heir, but {report}");
     let at_risk = history
         .list_accepted(OperationKind::Broadcast)
         .filter(|&(_, by, at)| by == process && find_fault_end(history, at).is_some())
         .count();
+    // These broadcasts have reached nobody, and the leave cannot know that their recipient was killed and not cut off.
+    let unheard = history.processes[process].broadcasts_to_the_dead;
     assert!(
-        report.broadcasts <= at_risk as u64,
+        report.broadcasts <= at_risk as u64 + unheard,
         "a fault has hit {at_risk} broadcasts of process {process}, but {report}"
     );
+    if report.broadcasts > unheard
+        || report.requests + report.messages > 0
+        || !report.groups.is_empty()
+    {
+        history.complain(process, &report.to_string());
+    }
 }
 
 pub(super) async fn watch_leaders(

@@ -37,8 +37,8 @@ pub(super) struct ProcessRecord {
     /// Time at which the process was told to leave, or was killed.
     pub(super) stopped_at: Option<Duration>,
     pub(super) is_killed: bool,
-    /// The period in which the process was frozen.
-    pub(super) paused: Range<Duration>,
+    /// Number of broadcasts that the process has sent while it listed nobody but dead members.
+    pub(super) broadcasts_to_the_dead: u64,
     /// Time at which the process called `leave_within`.
     pub(super) draining_since: Option<Duration>,
     /// Time of the first report that broadcasts were missed.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rumormill::{Channel, EventKind};
+use rumormill::{Channel, EventKind, MemberState};
 use rumormill_group::multicast::{Order, total::Way};
 use rumormill_tokio::simulation::Simulation;
 use rumormill_tokio::{
@@ -93,8 +93,6 @@ impl Process {
             Some(snapshot) => cluster.restore_map("state", snapshot).await,
             None => cluster.map("state").await,
         };
-        // A group cannot tell the boots of a member apart without the boot epoch (`docs/limits.md#multicast-groups`).
-        let has_group = metadata == Metadata::ShortTags;
         let has_tags = metadata != Metadata::Json;
         let method = ElectionMethod::majority_of(MEMBERS_MAX, "chief.vote");
         let process = Arc::new(Self {
@@ -102,7 +100,7 @@ impl Process {
             name,
             map: map.unwrap(),
             election: has_tags.then(|| cluster.elect("chief", method).unwrap()),
-            group: has_group
+            group: has_tags
                 .then(|| cluster.group("log", Order::Total(Way::Sequencer), QUORUM).unwrap()),
             cluster,
             sim: sim.clone(),
@@ -279,7 +277,21 @@ impl Process {
         };
         let now = self.history.now();
         self.history.lock().operations[id].accepted_at = is_accepted.then_some(now);
+        if is_accepted && kind == OperationKind::Broadcast && self.seems_cut_off() {
+            self.record(|record, _| record.broadcasts_to_the_dead += 1);
+        }
         (id, is_accepted)
+    }
+
+    /// Returns whether this process is alone, and lists a killed process as dead. A partition looks just the same.
+    fn seems_cut_off(&self) -> bool {
+        let is_dead = |name: &str| {
+            self.cluster.call(|node, _| {
+                node.member(name.as_bytes()).is_some_and(|it| it.state == MemberState::Dead)
+            })
+        };
+        self.cluster.members().len() == 1
+            && self.history.lock().processes.iter().any(|it| it.is_killed && is_dead(&it.name))
     }
 
     async fn request(&self, id: OperationId, payload: &[u8]) -> bool {
@@ -320,8 +332,7 @@ impl Process {
         self.history.print(&format!("process {} has left: {result:?}", self.id));
         assert!(start.elapsed() <= CALL_LIMIT, "leaving has taken {:?}", start.elapsed());
         if let Err(error) = result {
-            checks::check_leave_report(&self.history.lock(), self.id, &error);
-            self.history.lock().complain(self.id, &error.to_string());
+            checks::check_leave_report(&mut self.history.lock(), self.id, &error);
         }
         self.sim.crash(&self.name).await;
     }

@@ -189,8 +189,6 @@ impl Fault {
             Self::Pause { lasts, overlap } => {
                 let sim = fleet.sim.clone();
                 let victim = Arc::clone(fleet.running.back().unwrap());
-                let now = fleet.history.now();
-                fleet.history.lock().processes[victim.id].paused = now..now + lasts;
                 sim.pause(&victim.name);
                 overlap.run(fleet, lasts, || sim.resume(&victim.name)).await;
             }
