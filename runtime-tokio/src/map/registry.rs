@@ -11,8 +11,9 @@ use std::{fmt, io};
 
 use rumormill::{Event, EventKind, Instant, MetaError, Node, Sender};
 use tokio::sync::Notify;
-use tokio::time::{Instant as Clock, timeout, timeout_at};
+use tokio::time::{Instant as Clock, sleep, timeout, timeout_at};
 
+use super::agenda::{Agenda, AgendaEntry};
 use super::completeness::{LoadProgress, SeedWait};
 use super::discovery::Discovery;
 use super::error::HandoffError;
@@ -23,6 +24,9 @@ use crate::figures::Figures;
 use crate::shared::Shared;
 use crate::shared::machines::{MachineKind, MachineTask};
 use crate::sync::lock;
+
+/// Interval at which a leaving member looks for successors while its handlers still work.
+const ADMISSION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Handle of all maps of a member.
 #[derive(Clone)]
@@ -36,6 +40,7 @@ pub(crate) struct Maps {
 #[derive(Default)]
 struct Registry {
     state: Mutex<RegistryState>,
+    agenda: Arc<Mutex<Agenda>>,
     /// Notified after each call of `turn`, and when the member stops.
     progress: Notify,
 }
@@ -94,7 +99,10 @@ impl MachineTask for Registry {
         }
         discovery.turn(node, now);
         let (changed, time) = (discovery.take_changed(), time(now));
-        for (name, service) in &*services {
+        let mut due = lock(&self.agenda).list_due(now);
+        due.extend(changed.iter().map(|name| name.as_str().into()));
+        let due = due.iter().filter_map(|name| services.get_key_value(&**name));
+        for (name, service) in due.clone() {
             if !changed.contains(name) && !service.lock().replication.is_due(now) {
                 continue;
             }
@@ -109,19 +117,20 @@ impl MachineTask for Registry {
             });
             service.watches.expire();
         }
-        for (name, service) in services {
-            let mut map = service.lock();
-            if !map.completeness.is_complete() {
-                discovery.check_silence(node, now, name, map.completeness.is_unanswered());
-            }
-            update_completeness(&mut map, name, discovery, *seeds, node, now);
+        for (name, service) in due {
+            service.update(|map| {
+                if !map.completeness.is_complete() {
+                    discovery.check_silence(node, now, name, map.completeness.is_unanswered());
+                }
+                update_completeness(map, name, discovery, *seeds, node, now);
+            });
         }
         self.progress.notify_waiters();
     }
 
     fn wake_at(&self) -> Option<Instant> {
         let state = lock(&self.state);
-        let maps = state.services.values().map(|service| service.lock().replication.wake_at());
+        let maps = lock(&self.agenda).wake_at().into_iter();
         maps.chain(state.discovery.wake_at()).chain(state.seeds.deadline()).min()
     }
 
@@ -151,7 +160,7 @@ impl Maps {
         let mut state = lock(&self.registry.state);
         state.tombstones = limits;
         for service in state.services.values() {
-            service.lock().replication.set_tombstone_limits(limits);
+            service.update(|map| map.replication.set_tombstone_limits(limits));
         }
     }
 
@@ -203,7 +212,8 @@ impl Maps {
             // Another task may have changed the limits in the meantime.
             replication.set_tombstone_limits(state.tombstones);
             state.discovery.add_map(now, name, replication.generation());
-            let service = MapService::new(replication);
+            let service =
+                MapService::new(now, replication, AgendaEntry::new(&self.registry.agenda, name));
             state.services.insert(name.to_owned(), Arc::clone(&service));
             drop(state);
             member.machines.on_map_opened();
@@ -271,7 +281,9 @@ impl Maps {
             }
             // A member that is in a cluster already must not become unready because of a further seed.
             if member.node.live_members() == 1 && state.seeds.begin(now) {
-                state.reload_lone_maps();
+                for service in state.services.values() {
+                    service.update(|map| map.completeness.on_join(now));
+                }
             }
         });
     }
@@ -285,7 +297,7 @@ impl Maps {
     /// Makes all maps incomplete until they have the values of the members that a join has found.
     pub(crate) fn reload(&self) {
         let state = lock(&self.registry.state);
-        state.services.values().for_each(|service| service.lock().completeness.reload());
+        state.services.values().for_each(|service| service.update(|map| map.completeness.reload()));
     }
 
     /// Waits until all maps have the values of the other members.
@@ -296,6 +308,29 @@ impl Maps {
         }
     }
 
+    /// Lets the node accept the successors that ask for a map which has no other holder, for as long as this future is polled.
+    ///
+    /// The handoff does that too, but begins only after the last write. A successor needs the time before it to load a large map.
+    pub(crate) async fn admit_successors(&self) {
+        loop {
+            self.shared.call(|member, now| {
+                let RegistryState { discovery, services, .. } = &*lock(&self.registry.state);
+                let claimants = discovery.claimants(&member.node, now);
+                // A claimant counts as a holder while its predecessor is still listed.
+                let is_claimed = |holder| claimants.iter().any(|(name, _)| *name == holder);
+                if services.keys().any(|name| discovery.holders(name).into_keys().all(is_claimed)) {
+                    for (name, addr) in claimants {
+                        member.node.admit_successors(now);
+                        if let Some(addr) = addr {
+                            member.node.seek_member(now, &name, addr);
+                        }
+                    }
+                }
+            });
+            sleep(ADMISSION_INTERVAL).await;
+        }
+    }
+
     /// Rejects further writes, and starts the handoff unless it is under way.
     fn start_handoff(&self) {
         self.shared.call(|member, now| {
@@ -303,9 +338,11 @@ impl Maps {
             member.node.exempt_from_drain(CHANNEL);
             let mut state = lock(&self.registry.state);
             if !std::mem::replace(&mut state.is_leaving, true) {
-                for mut map in state.services.values().map(|service| service.lock()) {
-                    map.is_leaving = true;
-                    map.replication.start_handoff(now);
+                for service in state.services.values() {
+                    service.update(|map| {
+                        map.is_leaving = true;
+                        map.replication.start_handoff(now);
+                    });
                 }
             }
         });
@@ -363,7 +400,9 @@ fn update_completeness(
 
 impl RegistryState {
     fn reload_lone_maps(&self) {
-        self.services.values().for_each(|service| service.lock().completeness.reload_if_alone());
+        self.services
+            .values()
+            .for_each(|service| service.update(|map| map.completeness.reload_if_alone()));
     }
 
     fn check_handoff(&self) -> Result<(), HandoffError> {
