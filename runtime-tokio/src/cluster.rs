@@ -357,6 +357,7 @@ impl Cluster {
     /// | `members` | live members that have the map, this one included |
     /// | `overfull` | 1 while the copy [cannot converge](Map::is_overfull). Alert on this one |
     /// | `repairs_total` | keys that differed from another member's copy, and have been repaired |
+    /// | `uncompared_seconds` | time since the last such comparison, which needs a pause in the writes |
     /// | `writes_total` | writes of this member |
     /// | `writes_refused_total` | writes that failed because the map was full |
     /// | `messages_malformed_total` | messages that were dropped as invalid |

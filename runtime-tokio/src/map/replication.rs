@@ -170,8 +170,8 @@ impl Replication {
 
     /// The keys with a prefix, in no order. Keys that are not UTF-8 can only come from a broken member, and are left out.
     pub(super) fn keys(&self, prefix: &str) -> impl Iterator<Item = String> {
-        let (keys, _) = self.replica.store().scan(0, usize::MAX);
-        let matching = keys.into_iter().filter(|key| key.starts_with(prefix.as_bytes()));
+        let matching =
+            self.replica.store().iter_keys().filter(|key| key.starts_with(prefix.as_bytes()));
         matching.filter_map(|key| String::from_utf8(key.into()).ok())
     }
 
@@ -405,6 +405,8 @@ impl Replication {
         }
         let help = "Time for which this copy has the tombstones of all removals.";
         figures.gauge("map_tombstones_cover_seconds", help, label, store.covered_time_ms() / 1_000);
+        let help = "Time since this copy was last compared with another copy.";
+        figures.gauge("map_uncompared_seconds", help, label, self.replica.uncompared_ms() / 1_000);
         let counters = [
             ("map_repairs", "Keys that the self-check has repaired.", store.repairs()),
             ("map_writes", "Writes of this member.", store.last_write()),
