@@ -37,10 +37,10 @@ def wrong_clock(context: Context) -> None:
     a = context.node("a")
     b = context.node("b", join=[a])
     # Each session exceeds the share of expired keys in this budget, so the wrong clock makes this node drop them for good.
-    c = context.node("c", "--tombstone-memory", "64kb", join=[a], data_dir=context.folder / "c")
+    c = context.node("c", "--tombstone-memory", "1mb", join=[a], data_dir=context.folder / "c")
     a.wait_ready()
-    call_all(a, [("SET", f"session-{number}", bytes(20_000), "EX", "3600") for number in range(100)])
-    wait_for_keys([a, b, c], 100)
+    call_all(a, [("SET", f"session-{number}", bytes(300_000), "EX", "3600") for number in range(10)])
+    wait_for_keys([a, b, c], 10)
     c.stop()
     c.env = {"LD_PRELOAD": str(library), "FAKETIME": "+2h", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
     c.start(*ALONE)
@@ -52,8 +52,8 @@ def wrong_clock(context: Context) -> None:
     c.env = {}
     c.start()
     c.wait_listening()
-    wait_for_keys([a, b, c], 101, timeout=180)
-    expect([metric(node, "kv_repairs_total") for node in (a, b, c)] == [0, 0, 100], "only c needs repairs")
+    wait_for_keys([a, b, c], 11, timeout=180)
+    expect([metric(node, "kv_repairs_total") for node in (a, b, c)] == [0, 0, 10], "only c needs repairs")
     wait_until(lambda: "has been repaired" in c.log(), "c logs the repair")
     wait_until(lambda: "store: last compared with another copy" in c.cli("doctor").text, "doctor reports a comparison", 60)
 

@@ -28,7 +28,8 @@ def wait_for_values(nodes: list[Node], values: dict[str, str], timeout: float = 
 
 def restart(node: Node, *flags: str) -> None:
     node.restart(*flags)
-    node.wait_ready(60)
+    # A node that is alone on purpose never becomes ready, but it serves clients.
+    wait_until(lambda: node.get("/kv").ok, f"{node.name} has loaded its keys", 60)
 
 
 def absent_old_node(context: Context) -> None:
@@ -51,6 +52,7 @@ def absent_old_node(context: Context) -> None:
     wait_until(lambda: a.metrics().value("rumormill_kv_tombstone_bytes") < 1_000, "a has stripped the values", 120)
 
     restart(c)
+    wait_for_values([c], {"kept": "v"})
     a.stop()
     b.join = [c]
     restart(b)
