@@ -72,6 +72,7 @@ impl TombstoneData {
         out
     }
 
+    #[inline(never)]
     fn decode(bytes: &[u8], row_at: Hlc) -> Option<Self> {
         let mut reader = Reader::new(bytes);
         let mut next = || reader.u64("row").ok();
@@ -127,6 +128,7 @@ impl Row {
     }
 
     /// Unpacks the data of a `Tombstone` row. Returns `None` for other kinds.
+    #[inline]
     pub(crate) fn tombstone(&self) -> Option<TombstoneData> {
         let RowKind::Tombstone(_) = self.kind else { return None };
         TombstoneData::decode(self.rest(), self.at)

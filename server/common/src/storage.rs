@@ -67,6 +67,9 @@ pub fn suggest_fix(source: &io::Error) -> &'static str {
     }
 }
 
+/// Size of redb's cache in bytes. Callers keep the data in memory themselves, and the default of 1 GiB would duplicate
+/// it.
+const CACHE_LEN: usize = 16 << 20;
 /// Length in bytes up to which a database file is never compacted. A busy cell with little data reaches this length
 /// between two snapshots, so the file would only grow again.
 const COMPACT_ABOVE: u64 = 80 << 20;
@@ -80,12 +83,21 @@ const COMPACT_FACTOR: u64 = 4;
 ///
 /// [`StorageError`]. The file is unchanged.
 pub fn open(path: &Path) -> Result<Database, StorageError> {
+    open_with_cache(path, CACHE_LEN)
+}
+
+/// Like [`open`], with a cache of `cache_len` bytes.
+///
+/// # Errors
+///
+/// [`StorageError`]. The file is unchanged.
+pub fn open_with_cache(path: &Path, cache_len: usize) -> Result<Database, StorageError> {
     if let Some(folder) = path.parent() {
         create_directory(folder).map_err(StorageError::Folder)?;
     }
     let file = open_file(path).map_err(StorageError::Folder)?;
     let is_new = file.metadata().map_err(StorageError::Folder)?.len() == 0;
-    let opened = open_database(file);
+    let opened = open_database(file, cache_len);
     if is_new && matches!(opened, Err(StorageError::Folder(_))) {
         // The next start would take a database that was only half created, as on a full disk, for a damaged one.
         let _ = fs::remove_file(path);
@@ -100,12 +112,21 @@ pub fn open(path: &Path) -> Result<Database, StorageError> {
 ///
 /// [`StorageError`]. The file is unchanged.
 pub fn reopen(path: &Path) -> Result<Database, StorageError> {
+    reopen_with_cache(path, CACHE_LEN)
+}
+
+/// Like [`reopen`], with a cache of `cache_len` bytes.
+///
+/// # Errors
+///
+/// [`StorageError`]. The file is unchanged.
+pub fn reopen_with_cache(path: &Path, cache_len: usize) -> Result<Database, StorageError> {
     let file = file::reopen_file(path).map_err(StorageError::Folder)?;
     if file.metadata().map_err(StorageError::Folder)?.len() == 0 {
         // redb would treat the file as a new database.
         return Err(StorageError::Damaged("it is empty".to_owned()));
     }
-    open_database(file)
+    open_database(file, cache_len)
 }
 
 /// Returns whether a database file is so much longer than its `data_len` bytes of keys and values that it should be

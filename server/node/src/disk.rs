@@ -40,6 +40,9 @@ const FORMAT: &[u8] = b"2";
 /// The format up to release 0.1.6. Its records stay valid in today's format, so opening a file only raises the version.
 const FIRST_FORMAT: &[u8] = b"1";
 
+/// Size of redb's cache in bytes. A node writes sorted batches and never looks a key up, so it rarely needs a page twice.
+const CACHE_LEN: usize = 4 << 20;
+
 const FORMAT_KEY: &str = "format";
 const ORIGIN_STATE_KEY: &str = "known";
 const CLOSED_KEY: &str = "closed";
@@ -212,7 +215,7 @@ impl Disk {
             // redb would treat an empty file as a new database.
             return Err(open_error(StorageError::Damaged("it is empty".to_owned())));
         }
-        let database = storage::open(&path).map_err(open_error)?;
+        let database = storage::open_with_cache(&path, CACHE_LEN).map_err(open_error)?;
         if let Some(found) = unsupported_format(&database).map_err(open_error)? {
             return Err(DiskError::Newer { path, found });
         }
@@ -343,7 +346,7 @@ fn shrink(mut database: Database, path: &Path, data_len: usize) -> Result<Databa
     {
         tracing::warn!(%error, "{}: the file cannot be compacted", path.display());
         drop(database);
-        return storage::reopen(path);
+        return storage::reopen_with_cache(path, CACHE_LEN);
     }
     Ok(database)
 }

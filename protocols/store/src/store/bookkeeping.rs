@@ -208,7 +208,8 @@ impl Store {
     }
 
     fn schedule_row(&mut self, id: RowId) {
-        for end in self.table.expiries(id) {
+        let Some(item) = self.table.separate(id) else { return };
+        for end in item.expiries() {
             self.schedule.add(end, id);
         }
         if let Some(writer) = self.table.ephemeral_writer(id) {
@@ -217,7 +218,8 @@ impl Store {
     }
 
     fn unschedule(&mut self, id: RowId) {
-        for end in self.table.expiries(id) {
+        let Some(item) = self.table.separate(id) else { return };
+        for end in item.expiries() {
             self.schedule.remove(end, id);
         }
         if let Some(writer) = self.table.ephemeral_writer(id) {

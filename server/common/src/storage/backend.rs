@@ -12,20 +12,16 @@ use redb::{BackendError, Database, StorageBackend};
 use super::StorageError;
 use super::file::{read_or_zero, sync_file};
 
-/// Size of redb's cache in bytes. Callers keep the data in memory themselves, and the default of 1 GiB would duplicate
-/// it.
-const CACHE_LEN: usize = 16 << 20;
-
 /// Opens the database in a file, and verifies all its checksums. If the last commit is incomplete, redb falls back to the
 /// commit before it. An empty file becomes a new database.
-pub(super) fn open_database(file: File) -> Result<Database, StorageError> {
+pub(super) fn open_database(file: File, cache_len: usize) -> Result<Database, StorageError> {
     let backend = FileBackend::new(file.try_clone().map_err(StorageError::Folder)?);
     let is_verifying = Arc::new(AtomicBool::new(true));
     let file = DatabaseFile { backend, file, is_verifying: Arc::clone(&is_verifying) };
     // The caller reads the whole file anyway, so checking it costs little. The check finds data that the disk has
     // corrupted.
     let database = Database::builder()
-        .set_cache_size(CACHE_LEN)
+        .set_cache_size(cache_len)
         .set_check_integrity_on_open(true)
         .create_with_backend(file)?;
     is_verifying.store(false, Ordering::Relaxed);

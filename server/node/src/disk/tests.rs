@@ -330,3 +330,30 @@ fn a_store_in_use_or_of_a_later_format_is_rejected() {
     let error = open(&folder, Fsync::No).unwrap_err().to_string();
     assert!(error.contains("has format 3, and this version reads 2"), "{error}");
 }
+
+#[test]
+fn tombstones_do_not_keep_the_pages_of_their_values() {
+    use redb::ReadableTableMetadata as _;
+
+    let (folder, mut written) = (Folder::new("sparse"), new_store());
+    let keys = || (0..1_000_u32).map(u32::to_be_bytes);
+    change(&folder, &mut written, |store, now| {
+        keys()
+            .for_each(|key| _ = store.set(now, &key, &[7; 1_000], SetOptions::default()).unwrap());
+    });
+    change(&folder, &mut written, |store, now| keys().for_each(|key| _ = store.delete(now, &key)));
+    let database = Database::create(folder.0.join(FILE)).unwrap();
+    let pages =
+        database.begin_read().unwrap().open_table(ITEMS).unwrap().stats().unwrap().leaf_pages();
+    assert!(pages < 60, "{pages} pages hold 50 kB");
+}
+
+#[test]
+fn a_store_of_format_2_opens_whole() {
+    let folder = Folder::new("format-2");
+    fs::write(folder.0.join(FILE), include_bytes!("../../tests/stores/format-2.redb")).unwrap();
+    let store = store(open(&folder, Fsync::No).unwrap().1);
+    let values = [b"k1", b"k2", b"k3"].map(|key| store.get(key));
+    assert_eq!((values, store.deleted()), ([Some("v1".into()), None, Some("v3".into())], 1));
+    assert_eq!(store.expires(b"k3"), Some(Some(4_000_000_000_000)));
+}

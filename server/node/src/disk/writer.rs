@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv_store::Changes;
 use kv_store::saved::detach_key;
-use redb::{Database, ReadableDatabase as _, ReadableTable as _};
+use redb::{Database, ReadableDatabase as _, ReadableTable as _, Table};
 use rumormill_host::storage::{self, StorageError};
 use rumormill_host::watermark::{Position, Watermark};
 
@@ -22,8 +22,8 @@ use super::backup::{SnapshotReply, StoreSnapshot};
 use super::progress::Progress;
 use super::sort::last_changes_by_key;
 use super::{
-    ABOUT, BALLOT_FILE_KEY, BALLOT_KEY, CLOSED_ELSEWHERE, CLOSED_KEY, Fsync, ITEMS, MEMBERS_KEY,
-    ORIGIN_STATE_KEY, POSITION_KEY, ROSTER_FILE_KEY, ROSTER_KEY, creation_time,
+    ABOUT, BALLOT_FILE_KEY, BALLOT_KEY, CACHE_LEN, CLOSED_ELSEWHERE, CLOSED_KEY, Fsync, ITEMS,
+    MEMBERS_KEY, ORIGIN_STATE_KEY, POSITION_KEY, ROSTER_FILE_KEY, ROSTER_KEY, creation_time,
 };
 
 /// Size of pending changes, in bytes, that triggers a write before the fsync delay has passed.
@@ -39,6 +39,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The retry delay is at least this multiple of the failed attempt's duration, because reopening reads the whole file.
 /// A full disk is retried as soon as it has space again.
 const RETRY_FACTOR: u32 = 10;
+/// A record that shrinks by more than this factor may leave its page nearly empty.
+const SHRINK_FACTOR: usize = 4;
 
 /// A job for the writer thread.
 #[derive(Debug)]
@@ -283,7 +285,7 @@ impl Writer {
         if creation_time(&self.path) != self.creation_time {
             return Err(io::Error::other("the file has been replaced: restart the node"));
         }
-        let database = storage::reopen(&self.path).map_err(to_io_error)?;
+        let database = storage::reopen_with_cache(&self.path, CACHE_LEN).map_err(to_io_error)?;
         // The same holds if the disk has lost commits that it had confirmed.
         let found = read_position(&database).map_err(to_io_error)?;
         if found.unwrap_or_default().commits < self.position.commits {
@@ -301,7 +303,7 @@ impl Writer {
             for (key, record) in &pending.keys {
                 self.progress.note_activity();
                 match record {
-                    Some(record) => drop(items.insert(&key[..], detach_key(key, record))?),
+                    Some(record) => put_record(&mut items, key, detach_key(key, record))?,
                     None => drop(items.remove(&key[..])?),
                 }
             }
@@ -328,6 +330,22 @@ impl Writer {
         }
         Ok(writing.commit()?)
     }
+}
+
+/// Stores a record, and frees the room of a much longer record that it replaces.
+///
+/// redb merges sparse pages only after a removal. Without that, a few tombstones would keep the whole page of their values.
+fn put_record(
+    items: &mut Table<'_, &'static [u8], &'static [u8]>,
+    key: &[u8],
+    record: &[u8],
+) -> Result<(), StorageError> {
+    let old_len = items.insert(key, record)?.map_or(0, |old| old.value().len());
+    if old_len > SHRINK_FACTOR * (key.len() + record.len()) {
+        items.remove(key)?;
+        items.insert(key, record)?;
+    }
+    Ok(())
 }
 
 fn read_position(database: &Database) -> Result<Option<Position>, StorageError> {
