@@ -153,6 +153,21 @@ pub(super) fn check_complaints(history: &History) {
     }
 }
 
+/// Returns whether a sender began to leave while a new process was still joining. The newcomer may then really miss the
+/// broadcasts from the time in which that sender did not list it (`docs/limits.md#losses`).
+pub(super) fn has_left_before_meeting(
+    history: &History,
+    sender: &str,
+    newcomer: ProcessId,
+) -> bool {
+    let newcomer = &history.processes[newcomer];
+    let joining = newcomer.started_at..newcomer.ready_at.unwrap_or(Duration::MAX);
+    history
+        .processes
+        .iter()
+        .any(|it| it.name == sender && it.draining_since.is_some_and(|at| joining.contains(&at)))
+}
+
 /// Checks that only a process that has lived through a fault was told that it has missed broadcasts.
 pub(super) fn check_reported_misses(history: &History) {
     for (id, record) in history.processes.iter().enumerate() {

@@ -41,7 +41,7 @@ pub(super) struct ProcessRecord {
     pub(super) broadcasts_to_the_dead: u64,
     /// Time at which the process called `leave_within`.
     pub(super) draining_since: Option<Duration>,
-    /// Time of the first report that broadcasts were missed.
+    /// Time of the first report of missed broadcasts that only a fault can justify.
     pub(super) first_miss_at: Option<Duration>,
     /// The broadcasts and group messages that the process has received, and the requests that it has read.
     pub(super) received: BTreeSet<OperationId>,

@@ -141,7 +141,9 @@ impl Process {
                 }
                 EventKind::RumorsMissed { origin, count, .. } => {
                     let now = history.now();
-                    history.processes[self.id].first_miss_at.get_or_insert(now);
+                    if !checks::has_left_before_meeting(&history, &origin.to_string(), self.id) {
+                        history.processes[self.id].first_miss_at.get_or_insert(now);
+                    }
                     *history.processes[self.id]
                         .broadcasts_missed
                         .entry(origin.to_string())
