@@ -266,7 +266,8 @@ impl Map {
     ///
     /// - It is still loading.
     /// - No seed has answered, and this copy has met no other. This case ends after 30 s, because the member may be the
-    ///   first of its cluster: see [`Cluster::awaits_seed`](crate::Cluster::awaits_seed).
+    ///   first of its cluster: see [`Cluster::awaits_seed`](crate::Cluster::awaits_seed). It does not apply to a copy that
+    ///   had been open for 30 s when the join began.
     /// - A live member that has maps has not answered, for example because it has not accepted this member's new
     ///   address yet. If that member fails or leaves, the answers of the others suffice, but there must be at least one.
     /// - A member whose metadata cannot show its maps may be unable to answer. Either it has not accepted this member's
