@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use rumormill::{Channel, Event, EventKind, Instant, MessageFailure, Node, NodeName, Sender};
+use rumormill::{
+    Channel, Event, EventKind, Instant, Member, MemberState, MessageFailure, Node, NodeName, Sender,
+};
 
 use super::RequestError;
 use super::inbox::{Inbox, ReturnAddress};
@@ -15,6 +17,9 @@ use super::pending::PendingRequests;
 
 /// Maximum time for which the reply to an inquiry waits until this member lists the caller.
 const INQUIRY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Time after a member's leave message in which its own last requests may still arrive.
+const LAST_REQUESTS_WITHIN: Duration = Duration::from_secs(1);
 
 /// Requests and answers of one member.
 #[derive(Debug)]
@@ -92,7 +97,12 @@ impl Exchange {
                 let _ = node.send_reliable(now, from, CHANNEL, &refusal);
             }
             Some(Message::Request { id, channel, timeout, payload }) => {
-                let address = ReturnAddress { member: from.clone(), id, deadline: now + timeout };
+                let address = ReturnAddress {
+                    member: from.clone(),
+                    id,
+                    deadline: now + timeout,
+                    received_at: Some(now),
+                };
                 let Some(inbox) = self.inboxes.get_mut(&channel).filter(|_| !self.is_draining)
                 else {
                     self.refuse(node, now, address, Refusal::NotServed);
@@ -116,8 +126,12 @@ impl Exchange {
                     .chain(unread)
                     .any(|to| to.id == id && to.member == *from)
                 {
-                    let to =
-                        ReturnAddress { member: from.clone(), id, deadline: now + INQUIRY_TIMEOUT };
+                    let to = ReturnAddress {
+                        member: from.clone(),
+                        id,
+                        deadline: now + INQUIRY_TIMEOUT,
+                        received_at: None,
+                    };
                     self.refuse(node, now, to, Refusal::Unknown);
                 }
             }
@@ -217,6 +231,13 @@ impl Exchange {
 
 /// Returns whether the caller of a request has neither given up nor gone away.
 fn may_wait(node: &Node, now: Instant, to: &ReturnAddress) -> bool {
+    // A successor at a new address can call us before we have accepted its move, so that we still list its predecessor.
+    let has_successor = |listed: &Member<'_>| {
+        listed.state == MemberState::Left
+            && to.received_at > Some(listed.since + LAST_REQUESTS_WITHIN)
+    };
     to.deadline >= now
-        && node.member(to.member.as_bytes()).is_none_or(|caller| caller.state.is_live())
+        && node
+            .member(to.member.as_bytes())
+            .is_none_or(|caller| caller.state.is_live() || has_successor(&caller))
 }

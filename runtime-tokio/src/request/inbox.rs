@@ -20,6 +20,8 @@ pub(super) struct ReturnAddress {
     pub(super) id: RequestId,
     /// Time by which the caller has certainly given up: the arrival time of the request plus its timeout.
     pub(super) deadline: Instant,
+    /// Arrival time of the request. It is `None` for a repeated answer and for the reply to an inquiry.
+    pub(super) received_at: Option<Instant>,
 }
 
 #[derive(Debug, Default)]

@@ -63,7 +63,10 @@ impl Outbox {
         message: &[u8],
     ) {
         if let Some(&deadline) = self.resend_until.get(member).filter(|until| **until >= now) {
-            self.enqueue(ReturnAddress { member: member.clone(), id, deadline }, message.to_vec());
+            self.enqueue(
+                ReturnAddress { member: member.clone(), id, deadline, received_at: None },
+                message.to_vec(),
+            );
         }
     }
 

@@ -245,3 +245,22 @@ fn a_successor_loads_the_maps_while_a_hung_handler_delays_the_handoff() {
         Ok(())
     });
 }
+
+#[test]
+fn a_leave_answers_a_caller_whose_move_it_has_yet_to_accept() {
+    simulate(0..2, async |sim| {
+        let [ada, bob] = start_joined(&sim, ["ada", "bob"]).await;
+        let mut requests = ada.serve(Channel(1))?;
+        bob.leave().await;
+        sleep(2 * SECOND).await;
+        let bob = Cluster::start(NodeOptions::quick("bob", "10.7.0.9:7946")?).await?;
+        bob.join_hosts(["ada:7946"]).await?;
+        let (caller, to) = (bob.clone(), ada.name());
+        let call = tokio::spawn(async move { caller.request(&to, Channel(1), b"", MINUTE).await });
+        requests.next().await.unwrap().reply("done");
+        assert_eq!(list_names(&ada), ["ada"]);
+        ada.leave_within(LEAVE_LIMIT).await?;
+        assert_eq!(call.await??, "done");
+        Ok(())
+    });
+}
