@@ -155,3 +155,20 @@ fn datagrams_are_reordered_and_lost_and_none_crosses_a_partition_or_leaves_a_cra
         Ok(())
     });
 }
+
+#[test]
+fn short_writes_fill_a_fast_link_and_do_not_exceed_it() {
+    simulate([0], async |sim| {
+        let (mut ada, mut bob, _bindings) = open_stream(&sim).await;
+        sim.set_bandwidth("ada", 80_000_000);
+        let start = Instant::now();
+        tokio::spawn(async move {
+            for _ in 0..1_000 {
+                ada.write_all(&[7; 1_000]).await.unwrap();
+            }
+        });
+        assert_eq!(bob.read_to_end(&mut Vec::new()).await?, 1_000_000);
+        assert!((100..120).contains(&start.elapsed().as_millis()), "{:?}", start.elapsed());
+        Ok(())
+    });
+}

@@ -155,10 +155,14 @@ async fn carry(
             lock(&pipes.incoming).is_abandoned = true;
             return pipes.fail(error);
         }
-        if let Segment::Data(data) = &segment
-            && world.links(from, to).next().is_some()
-        {
-            sleep(world.transmit(from, to, data.len())).await;
+        if let Segment::Data(data) = &segment {
+            // Tokio rounds a sleep up to a millisecond, which would allow only a thousand segments a second. We round down
+            // instead. The link remembers the remainder, and adds it to the wait of the next segment.
+            let wait = world.transmit(from, to, data.len());
+            let wait = Duration::new(wait.as_secs(), wait.subsec_millis() * 1_000_000);
+            if !wait.is_zero() {
+                sleep(wait).await;
+            }
         }
         if matches!(segment, Segment::Reset) {
             return pipes.reversed().fail(ErrorKind::ConnectionReset);
