@@ -100,6 +100,12 @@ impl NodeOptions {
 }
 
 impl Bound {
+    /// Returns the size in bytes of the receive buffer that the system has granted to the UDP socket, or 0 if it does not say.
+    #[must_use]
+    pub fn receive_buffer_bytes(&self) -> u64 {
+        socket2::SockRef::from(&self.udp).recv_buffer_size().map_or(0, |size| size as u64)
+    }
+
     /// Creates the node. Returns the sockets for datagrams and for streams, too.
     #[must_use]
     pub fn into_node(self, now: Instant) -> (Node, UdpSocket, TcpListener) {

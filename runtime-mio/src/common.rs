@@ -47,6 +47,8 @@ pub struct RuntimeStats {
     /// Datagrams dropped to keep the socket usable, because their destination did not answer ARP, or because the socket
     /// buffer had been full for too long.
     pub datagrams_shed: u64,
+    /// Size in bytes of the UDP receive buffer that the system has granted to the node that was added last, or 0 if unknown.
+    pub receive_buffer_bytes: u64,
     /// Errors while receiving datagrams.
     pub receive_errors: u64,
     /// Errors while accepting streams.

@@ -59,6 +59,7 @@ impl NodeIo {
         common: &mut Common,
     ) -> Result<Self, StartError> {
         let crate::Bound { local, is_addr_guessed, udp_offload, .. } = bound;
+        common.stats.receive_buffer_bytes = bound.receive_buffer_bytes();
         let (node, udp, listener) = bound.into_node(common.clock.now());
         let (mut udp, mut listener) = (UdpSocket::from_std(udp), TcpListener::from_std(listener));
         if udp_offload {

@@ -40,6 +40,8 @@ const SENDS_PER_LOOKUP: u32 = 48;
 /// Time after the last shed datagram at which shedding ends. It exceeds the three seconds for which Linux queues
 /// datagrams, so the buffer is empty when it shrinks.
 const SHEDDING_TIMEOUT: Duration = Duration::from_secs(10);
+/// Minimum time between two warnings about refused datagrams. A host without a route refuses every datagram.
+const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Result of sending a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,6 +136,25 @@ pub struct SendGuard {
     looked_up_at: Option<Instant>,
     shedding: Option<Shedding>,
     has_sent_run: bool,
+    refusals: Refusals,
+}
+
+/// The datagrams that the system has refused since the last warning.
+#[derive(Debug, Default)]
+struct Refusals {
+    unreported: u64,
+    next_warning_at: Instant,
+}
+
+impl Refusals {
+    /// Counts a refusal. If a warning is due, returns the number of refusals that the warning covers.
+    fn record(&mut self, now: Instant) -> Option<u64> {
+        self.unreported += 1;
+        (now >= self.next_warning_at).then(|| {
+            self.next_warning_at = now + REFUSAL_LOG_INTERVAL;
+            std::mem::take(&mut self.unreported)
+        })
+    }
 }
 
 /// State of the guard while hosts are unresolved.
@@ -220,7 +241,11 @@ impl SendGuard {
                     }
                 }
                 Err(error) => {
-                    tracing::trace!(%to, %error, "failed to send a datagram");
+                    if let Some(count) = self.refusals.record(now) {
+                        tracing::warn!(%to, %error, count, "the system refuses to send datagrams");
+                    } else {
+                        tracing::trace!(%to, %error, "failed to send a datagram");
+                    }
                     return SendOutcome::Refused;
                 }
             }
@@ -368,6 +393,13 @@ mod tests {
             assert!(shed > 30_000, "{count} hosts: {shed}");
             assert_eq!(socket.size.get(), BUFFER, "the buffer has its usual size again");
         }
+    }
+
+    #[test]
+    fn refusals_are_reported_at_once_and_then_once_a_minute() {
+        let mut refusals = Refusals::default();
+        let counts = [0, 1, 59_999, 60_000].map(|ms| refusals.record(Instant::ZERO + ms * MS));
+        assert_eq!(counts, [Some(1), None, None, Some(3)]);
     }
 
     #[test]

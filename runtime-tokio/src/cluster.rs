@@ -68,6 +68,7 @@ impl Cluster {
         }
         let bound = options.bind_with(extra)?;
         let rumormill_mio::Bound { local, is_addr_guessed, udp_offload, .. } = bound;
+        let receive_buffer_bytes = bound.receive_buffer_bytes();
         let (node, udp, tcp) = bound.into_node(Instant::ZERO);
         let system = |source| StartError::System { what: "watch a socket", source };
         let socket = UdpSocket::from_std(udp).map_err(system)?;
@@ -77,6 +78,7 @@ impl Cluster {
         }
         let port = Port::Udp { socket, local, is_addr_guessed, udp_offload };
         Ok(Self::spawn(node, local, port, |shared| {
+            shared.receive_buffer_bytes.store(receive_buffer_bytes, Ordering::Relaxed);
             Box::pin(async move { streams::accept(&shared, &tcp).await })
         }))
     }
@@ -507,6 +509,18 @@ impl Cluster {
     #[must_use]
     pub fn datagrams_shed(&self) -> u64 {
         self.shared.datagrams_shed.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of datagrams that the system has refused to send, for example for lack of a route.
+    #[must_use]
+    pub fn datagrams_refused(&self) -> u64 {
+        self.shared.datagrams_refused.load(Ordering::Relaxed)
+    }
+
+    /// Returns the size in bytes of the UDP receive buffer that the system has granted, or 0 with a custom transport.
+    #[must_use]
+    pub fn receive_buffer_bytes(&self) -> u64 {
+        self.shared.receive_buffer_bytes.load(Ordering::Relaxed)
     }
 
     /// Address to which the member's sockets are bound.

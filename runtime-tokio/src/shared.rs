@@ -41,6 +41,10 @@ pub(crate) struct Shared {
     pub(crate) dequeued: Notify,
     /// Number of datagrams that were dropped before they reached the network.
     pub(crate) datagrams_shed: AtomicU64,
+    /// Number of datagrams that the system refused to send.
+    pub(crate) datagrams_refused: AtomicU64,
+    /// Size of the UDP socket's receive buffer, or 0 without a socket.
+    pub(crate) receive_buffer_bytes: AtomicU64,
     start: Clock,
     /// Measures how long the machine was suspended. Tokio's clock leaves that time out, so a leader would wake up and
     /// rely on a lease that has expired.
@@ -106,6 +110,8 @@ impl Shared {
             polled: Notify::new(),
             dequeued: Notify::new(),
             datagrams_shed: AtomicU64::new(0),
+            datagrams_refused: AtomicU64::new(0),
+            receive_buffer_bytes: AtomicU64::new(0),
             start,
             host_clock: start_host_clock(),
             suspended_ms: AtomicU64::new(0),
@@ -149,6 +155,8 @@ impl Shared {
     pub(crate) fn count_datagram(&self, outcome: SendOutcome) {
         if outcome == SendOutcome::Shed {
             self.datagrams_shed.fetch_add(1, Ordering::Relaxed);
+        } else if outcome == SendOutcome::Refused {
+            self.datagrams_refused.fetch_add(1, Ordering::Relaxed);
         }
     }
 

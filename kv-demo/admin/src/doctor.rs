@@ -90,6 +90,10 @@ fn print_text(
         if let Some((count, seconds)) = report.evidence.self_checks().filter(|_| view.live > 1) {
             writeln!(out, "store: {}", describe_self_checks(count, seconds))?;
         }
+        // A small buffer is the default of many hosts, so its size is a fact and not a finding.
+        if let Some(bytes) = report.evidence.receive_buffer_bytes() {
+            writeln!(out, "UDP receive buffer: {} KiB", bytes >> 10)?;
+        }
         if let Some(cell) = &report.evidence.cell {
             writeln!(out, "cell: {}", escape(&cell.summary()))?;
         }
@@ -129,6 +133,7 @@ fn to_json(report: Option<&Report>, findings: &[Finding], notes: &[String]) -> V
         "name": view.map(|view| &view.node),
         "live": view.map(|view| view.live),
         "route": report.and_then(|report| report.evidence.broadcast_route()),
+        "receive_buffer_bytes": report.and_then(|report| report.evidence.receive_buffer_bytes()),
         "self_checks": self_checks.map(|(count, seconds)| json!({ "count": count, "uncompared_seconds": seconds })),
         "cell": report.and_then(|report| report.evidence.cell.as_ref()).map(CellReport::to_json),
         "findings": findings.collect::<Value>(),

@@ -64,6 +64,7 @@ fn a_server_and_a_node_both_report_a_lost_quorum() {
     wait_for_agreement(node.http, || node.get("/status?findings").1, "the cell has not formed");
     let second = Cell::start_at(&other_dir, "b", &other_gossip, &other_http, &flags);
     let report = wait_for_report(first.http, |report| report["healthy"] == true);
+    assert!(report["receive_buffer_bytes"].as_u64() >= Some(64 << 10), "{report}");
     assert!(report["kind"] == "server" && report["cell"]["healthy_voters"] == 2, "{report}");
     let report = wait_for_report(node.http, |report| report["cell"]["leader"].is_string());
     assert_eq!(report["kind"], "node");

@@ -34,6 +34,10 @@ pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpErro
     add_usage(&mut metrics, state.usage());
     let help = "Datagrams dropped for hosts that do not answer ARP, or at a full socket.";
     metrics.add("packets_shed_total", help, api.cluster.datagrams_shed());
+    let help = "Datagrams that the system refused to send; the log has the reason.";
+    metrics.add("packets_unsendable_total", help, api.cluster.datagrams_refused());
+    let help = "Size of the gossip socket's receive buffer, as the system has granted it.";
+    metrics.add("receive_buffer_bytes", help, api.cluster.receive_buffer_bytes());
     add_gossip(&mut metrics, &api.cluster.call(|node, _| node.figures()));
     api.access.add_metrics(&mut metrics);
     log_output::add_metrics(&mut metrics);

@@ -185,6 +185,12 @@ impl Evidence {
         Some((*self.figures.get("kv_self_checks_total")?, self.figure("kv_uncompared_seconds")))
     }
 
+    /// Returns the size of the gossip socket's receive buffer. Releases up to 0.1.6 do not report it.
+    #[must_use]
+    pub fn receive_buffer_bytes(&self) -> Option<u64> {
+        Some(self.figure("receive_buffer_bytes")).filter(|&bytes| bytes > 0)
+    }
+
     /// Returns the latest failure to join a seed.
     #[must_use]
     pub fn last_failed_seed(&self) -> Option<&Change> {

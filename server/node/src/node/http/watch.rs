@@ -166,6 +166,10 @@ pub(super) async fn metrics(
         let mut metrics = metrics::collect(snapshot.node, snapshot.store_service, snapshot.clients);
         let help = "Datagrams dropped for hosts that do not answer ARP, or at a full socket.";
         metrics.add("packets_shed_total", help, snapshot.runtime_stats.datagrams_shed);
+        let help = "Datagrams that the system refused to send; the log has the reason.";
+        metrics.add("packets_unsendable_total", help, snapshot.runtime_stats.datagrams_refused);
+        let help = "Size of the gossip socket's receive buffer, as the system has granted it.";
+        metrics.add("receive_buffer_bytes", help, snapshot.runtime_stats.receive_buffer_bytes);
         metrics
     })
     .await?;
