@@ -7,7 +7,9 @@
 //! 2. The next two runs are lost in the same way. That is a *burst* of retransmissions each time.
 //! 3. A now sends all datagrams for B singly. After five minutes it tries runs again, because the route may have changed.
 //!
-//! Heavy congestion can look the same. The mistake then costs only processor time, of which such a path needs little.
+//! A receive buffer that overflows loses whole runs too, but only for a moment. If runs have ever got through to B, the losses
+//! must therefore last for a second. Heavy congestion can still look like a defect. The
+//! mistake then costs only processor time, of which such a path needs little.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,6 +21,8 @@ use rumormill::Instant;
 const BURSTS_MIN: usize = 3;
 /// Number of datagrams in runs that must have arrived before earlier losses are forgotten.
 const ARRIVALS_MIN: usize = 64;
+/// Time for which losses must last at a destination to which runs have got through before.
+const PATIENCE: Duration = Duration::from_secs(1);
 /// Time for which a destination with a defect gets no runs.
 const PAUSE: Duration = Duration::from_secs(300);
 /// Maximum number of destinations that are tracked. At the limit, the monitor starts afresh.
@@ -31,6 +35,10 @@ struct Destination {
     bursts: usize,
     /// Whether a run has been sent since the last retransmission.
     has_new_run: bool,
+    /// Whether runs have got through since the last pause.
+    has_worked: bool,
+    /// The time since which the losses have looked like a defect.
+    suspected_since: Option<Instant>,
     paused_until: Instant,
 }
 
@@ -45,7 +53,10 @@ impl OffloadMonitor {
             self.0.clear();
         }
         let state = self.0.entry(to).or_default();
-        if state.bursts >= BURSTS_MIN && state.retransmissions * 2 >= state.datagrams_in_runs {
+        let is_suspect =
+            state.bursts >= BURSTS_MIN && state.retransmissions * 2 >= state.datagrams_in_runs;
+        state.suspected_since = is_suspect.then(|| state.suspected_since.unwrap_or(now));
+        if state.suspected_since.is_some_and(|since| !state.has_worked || now >= since + PATIENCE) {
             tracing::warn!(
                 %to,
                 "batches of datagrams for this member are lost, so they are now sent singly; if the network is not \
@@ -53,7 +64,7 @@ impl OffloadMonitor {
             );
             *state = Destination { paused_until: now + PAUSE, ..Destination::default() };
         } else if state.datagrams_in_runs > 4 * state.retransmissions + ARRIVALS_MIN {
-            *state = Destination::default();
+            *state = Destination { has_worked: true, ..Destination::default() };
         }
         let is_admitted = now >= state.paused_until;
         if is_admitted {
@@ -100,9 +111,24 @@ mod tests {
     fn a_defect_pauses_the_runs_for_one_destination_whenever_it_begins() {
         for start in [0, 41, 42, 43] {
             let (mut monitor, refused) = offer_runs(|second| if second < start { 0 } else { 20 });
-            assert!(refused[0] <= start + 4 && refused.ends_with(&[98, 99]), "{refused:?}");
+            let patience = if start == 0 { 0 } else { PATIENCE.as_secs() };
+            assert!(
+                refused[0] <= start + 4 + patience && refused.ends_with(&[98, 99]),
+                "{refused:?}"
+            );
             assert!(monitor.admit_run(at(100), addr(2), 20));
             assert!(monitor.admit_run(at(100) + PAUSE, addr(1), 20));
+        }
+    }
+
+    #[test]
+    fn a_receive_buffer_that_overflows_now_and_then_is_no_defect() {
+        let mut monitor = OffloadMonitor::default();
+        for ms in 0..5_000 {
+            assert!(monitor.admit_run(at(0) + Duration::from_millis(ms), addr(1), 20), "{ms} ms");
+            if ms % 100 >= 90 {
+                (0..20).for_each(|_| monitor.on_retransmission(addr(1)));
+            }
         }
     }
 
