@@ -116,8 +116,6 @@ struct Peer {
     ack_requests: AckRequests,
     /// Role in the member's last full status. `None` until such a status arrives.
     role: Option<HandoffRole>,
-    /// True if the member runs release 0.1.6, which understands stripped values only in part.
-    needs_expired_values: bool,
     /// True if a fetch has brought all writes of the member since the member announced that it is leaving.
     is_inherited: bool,
     reply_sizer: ReplySizer,
@@ -318,9 +316,7 @@ impl Replica {
             self.store.delete_ephemeral();
         }
         self.is_busy = self.store.collect();
-        if !self.recent_peers().any(|peer| peer.needs_expired_values) {
-            self.is_busy |= self.store.strip_expired_values();
-        }
+        self.is_busy |= self.store.strip_expired_values(self.peers.keys().map(|name| &**name));
         self.expire_transfers(now);
         self.continue_checks(now);
         self.check_repair_deadline(now);
@@ -546,12 +542,9 @@ impl Replica {
 
     /// Returns the milliseconds by which each reported wall clock is ahead of ours.
     fn clocks(&self) -> impl Iterator<Item = i64> {
-        self.recent_peers().filter(|peer| peer.has_clock).map(|peer| peer.ahead_ms)
-    }
-
-    /// Returns the members, and those that have departed lately.
-    fn recent_peers(&self) -> impl Iterator<Item = &Peer> {
-        self.peers.values().chain(self.departed.values().map(|(peer, _)| peer))
+        let departed = self.departed.values().map(|(peer, _)| peer);
+        let peers = self.peers.values().chain(departed).filter(|peer| peer.has_clock);
+        peers.map(|peer| peer.ahead_ms)
     }
 
     /// Tells the store the slowest clock of any member, in a form that stays valid if our own wall clock jumps.
@@ -672,7 +665,8 @@ impl Replica {
             peer.role = Some(have.role);
             peer.is_inherited &= have.role == HandoffRole::Leaving;
             peer.ledger = have.ledger;
-            peer.needs_expired_values = have.needs_expired_values;
+            let running_ms = self.store.running_time.ms();
+            self.store.collector.old_members.on_status(from, have.needs_expired_values, running_ms);
             self.note_slowest_clock(now);
             self.note_heir(from, have);
             // A request may omit the vector, so an empty vector in a request does not mean that the sender's store is

@@ -413,9 +413,14 @@ impl Item {
     /// A slot misses an expiry when another node sets the key's expiry before it has received the slot. Only the slot's
     /// writer may repair this, or every node would make the same write.
     pub(crate) fn missed_expiry(&self, writer: OriginIndex) -> Option<u64> {
-        let slot = &self.slots[self.slot(writer).ok()?];
+        let slot = self.slots.get(self.slot(writer).ok()?).filter(|slot| slot.is_live(0))?;
         let set = self.set.iter().map(|set| set.end);
-        let ends = set.chain(self.slots.iter().map(|slot| slot.end)).filter(Expiry::was_written);
+        // The expiry of a deleted counter must not end the counter that has begun after it.
+        let slots = self
+            .slots
+            .iter()
+            .filter(|other| other.is_live(0) || other.end.stamp.at > slot.since.at);
+        let ends = set.chain(slots.map(|slot| slot.end)).filter(Expiry::was_written);
         let last = ends.max_by_key(|end| end.stamp.at)?;
         (!slot.end.was_written() && slot.since.at.ms() < last.expires).then_some(last.expires)
     }

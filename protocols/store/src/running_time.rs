@@ -7,6 +7,11 @@
 //! For an item with an expiry, it is the moment at which this store has held the item for its whole TTL. Suppose that a
 //! session of an hour arrives at second 100. Its end is then second 3 700, whatever the wall clock does in between.
 
+/// A wall clock that gains more than this many milliseconds on the running time between two readings has jumped.
+const JUMP_MIN_MS: u64 = 1_000;
+/// Running time after which the store trusts a wall clock that has jumped ahead, in milliseconds.
+const JUMP_TRUSTED_AFTER_MS: u64 = 3_600_000;
+
 /// A moment of the running time, rounded up to a whole second.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RunningSecond(pub(crate) u32);
@@ -32,19 +37,38 @@ pub(crate) struct RunningTime {
     period_wall_ms: u64,
     /// The value of `period_wall_ms` at the end of the last period.
     horizon_ms: u64,
+    /// The last trusted reading of the wall clock, which is 0 before the first reading, and its running time.
+    trusted_wall_ms: u64,
+    trusted_at_ms: u64,
 }
 
 impl RunningTime {
     /// Number of the figures that are saved.
-    pub(crate) const SAVED_LEN: usize = 4;
+    pub(crate) const SAVED_LEN: usize = 6;
 
     pub(crate) const fn restore(saved: [u64; Self::SAVED_LEN]) -> Self {
-        let [ms, period_began_ms, period_wall_ms, horizon_ms] = saved;
-        Self { ms, steady_ms: None, period_began_ms, period_wall_ms, horizon_ms }
+        let [ms, period_began_ms, period_wall_ms, horizon_ms, trusted_wall_ms, trusted_at_ms] =
+            saved;
+        Self {
+            ms,
+            steady_ms: None,
+            period_began_ms,
+            period_wall_ms,
+            horizon_ms,
+            trusted_wall_ms,
+            trusted_at_ms,
+        }
     }
 
     pub(crate) const fn save(&self) -> [u64; Self::SAVED_LEN] {
-        [self.ms, self.period_began_ms, self.period_wall_ms, self.horizon_ms]
+        [
+            self.ms,
+            self.period_began_ms,
+            self.period_wall_ms,
+            self.horizon_ms,
+            self.trusted_wall_ms,
+            self.trusted_at_ms,
+        ]
     }
 
     pub(crate) fn advance(&mut self, steady_ms: u64) {
@@ -64,8 +88,24 @@ impl RunningTime {
         self.ms.saturating_sub(u64::from(moment.0) * 1_000)
     }
 
+    /// Returns what the wall clock would show if it had not jumped ahead in the last hour.
+    ///
+    /// A write such as `APPEND` passes on an earlier expiry, whose TTL would look too short after the jump. Downtime counts
+    /// as a jump, because a store cannot tell it from a restart with a wrong clock.
+    pub(crate) const fn wall_ms_before_jump(&self) -> u64 {
+        match self.trusted_wall_ms {
+            0 => u64::MAX,
+            wall_ms => wall_ms.saturating_add(self.ms.saturating_sub(self.trusted_at_ms)),
+        }
+    }
+
     /// Takes a reading of the wall clock, and moves the [horizon](Self::horizon_ms) at the end of each period.
     pub(crate) fn observe_wall_clock(&mut self, wall_ms: u64, period_ms: u64) {
+        if wall_ms.saturating_sub(JUMP_MIN_MS) <= self.wall_ms_before_jump()
+            || self.ms.saturating_sub(self.trusted_at_ms) >= JUMP_TRUSTED_AFTER_MS
+        {
+            (self.trusted_wall_ms, self.trusted_at_ms) = (wall_ms, self.ms);
+        }
         let passed_ms = self.ms.saturating_sub(self.period_began_ms);
         let began_ms = wall_ms.saturating_sub(passed_ms).max(1);
         if self.period_wall_ms == 0 || began_ms < self.period_wall_ms {

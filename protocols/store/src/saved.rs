@@ -13,6 +13,7 @@ use crate::hlc::Hlc;
 use crate::log::RowId;
 use crate::origin::{Origin, OriginId, OriginIndex};
 use crate::running_time::RunningTime;
+use crate::state::old_members::OldMembers;
 use crate::store::{Limits, Store, compute_end};
 use crate::wire::{self, BatchEnd, Message, RecordEncoder, SAVED_RECORD, WireError};
 
@@ -22,7 +23,7 @@ const PREFETCHED_ROWS: usize = 64;
 const SAVE_AGES_INTERVAL_MS: u64 = 600_000;
 /// Ids under which the saved vector carries the figures of the running time.
 const RUNNING_TIME_IDS: [[u8; 8]; RunningTime::SAVED_LEN] =
-    [*b"running!", *b"period!!", *b"wall!!!!", *b"horizon!"];
+    [*b"running!", *b"period!!", *b"wall!!!!", *b"horizon!", *b"trusted!", *b"since!!!"];
 
 fn running_time_ids() -> [OriginId; RunningTime::SAVED_LEN] {
     RUNNING_TIME_IDS.map(|id| OriginId(u64::from_be_bytes(id)))
@@ -161,7 +162,11 @@ impl Store {
         let times = self.running_time.save().map(|ms| ms.min(Hlc::MS_MAX));
         let end = BatchEnd {
             ledger: self.origins.ledger.checksum(),
-            sent: &running_time_ids().into_iter().zip(times).collect(),
+            sent: &running_time_ids()
+                .into_iter()
+                .zip(times)
+                .chain(self.collector.old_members.save())
+                .collect(),
             floor: &self.collector.floor,
             cover: Some(&known),
         };
@@ -200,6 +205,7 @@ impl Store {
         // The clock continues from the last timestamp, however far that is ahead.
         store.clock.follow(Hlc::from_bits(batch.exchange), u64::MAX);
         store.running_time = RunningTime::restore(running_time_ids().map(|id| batch.sent.get(id)));
+        store.collector.old_members = OldMembers::restore(&batch.sent);
         store.index_restored();
         store.is_ledger_unsaved = false;
         store.mark_published();

@@ -32,7 +32,8 @@ impl Store {
         // Our own clock may be the one that is ahead, which would make the TTL look too short.
         let slowest_ms =
             self.now.steady_ms.saturating_add_signed(self.collector.slowest_clock_offset_ms);
-        compute_end(item, self.running_time.ms(), self.now.wall_ms.min(slowest_ms))
+        let own_ms = self.now.wall_ms.min(self.running_time.wall_ms_before_jump());
+        compute_end(item, self.running_time.ms(), own_ms.min(slowest_ms))
     }
 
     /// Returns a row's entry in the queue of expired values, if the totals count the row's value as expired.
@@ -41,8 +42,15 @@ impl Store {
         is_expired.then(|| (self.table.ends_at(row), row))
     }
 
-    /// Strips a limited number of expired values. Returns whether there may be more.
-    pub(crate) fn strip_expired_values(&mut self) -> bool {
+    /// Strips a limited number of expired values, given the names of the present members. Returns whether there may be more.
+    pub(crate) fn strip_expired_values<'a>(
+        &mut self,
+        members: impl Iterator<Item = &'a [u8]>,
+    ) -> bool {
+        self.collector.old_members.refresh(members, self.running_time.ms(), self.collector.time_ms);
+        if !self.collector.old_members.is_empty() {
+            return false;
+        }
         for _ in 0..STRIPPED_MAX {
             let first = self.collector.expired_values.first();
             let due = first.filter(|(ends_at, _)| self.running_time.ms_since(*ends_at) >= GRACE_MS);

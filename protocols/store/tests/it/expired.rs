@@ -103,8 +103,11 @@ fn values_stay_while_a_member_of_the_previous_release_may_need_them() {
     world.nodes[0].replica.receive(now, &status.into()).unwrap();
     world.set_until(0, "k", SECRET, Some(EPOCH_MS + 1_000));
     world.run(5 * MINUTE);
+    restart(&mut world, 0);
+    world.run(30 * MINUTE);
     assert!(holds_secret(&world, 0));
     world.nodes[1].is_up = true;
+    world.meet();
     world.run(5_000);
     assert!(!holds_secret(&world, 0));
 }
@@ -127,4 +130,37 @@ fn a_counter_drops_expired_shares_and_an_old_copy_does_not_bring_them_back() {
     world.restore(1, &old_copy.unwrap());
     world.run(5_000);
     assert_eq!((world.get(0, "limit"), world.get(1, "limit"), world.repairs()), (None, None, 0));
+}
+
+#[test]
+fn a_write_under_a_clock_that_has_jumped_does_not_shorten_the_ttl_that_it_keeps() {
+    let (mut world, expires) = (World::new(7, 1), Some(EPOCH_MS + 2 * HOUR + MINUTE));
+    world.set_until(0, "k", "first", expires);
+    world.run(1_000);
+    world.nodes[0].skew_ms = 2 * HOUR.cast_signed();
+    restart(&mut world, 0);
+    world.run(1_000);
+    world.set_until(0, "k", SECRET, expires);
+    world.run(10 * MINUTE);
+    assert!(holds_secret(&world, 0));
+
+    // After an hour, the store believes the new time.
+    world.run(HOUR);
+    world.set_until(0, "k", SECRET, Some(world.now(0).wall_ms + 1_000));
+    world.run(65_000);
+    assert!(!holds_secret(&world, 0));
+}
+
+#[test]
+fn the_expiry_of_a_deleted_counter_does_not_end_its_successor() {
+    let mut world = World::new(8, 3);
+    world.add(0, "k", 1).unwrap();
+    expire_in(&mut world, 0, "k", MINUTE);
+    world.delete(0, "k").unwrap();
+    for node in [1, 2] {
+        world.run(5_000);
+        world.add(node, "k", 1).unwrap();
+    }
+    world.run(2 * MINUTE);
+    assert!((0..3).all(|node| world.get(node, "k").is_some_and(|sum| sum == "2")));
 }
