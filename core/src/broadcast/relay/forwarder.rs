@@ -19,8 +19,6 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::anchors::RADIUS;
-use super::bbr::bytes_at;
 use super::duties::{Duties, Duty, DutyId, Task};
 use super::fragment::{Fragment, message_room};
 use super::layout::{Layout, Spans};
@@ -66,14 +64,6 @@ const CENTRAL_CANDIDATES: usize = 256;
 /// after a single timeout.
 const FAILURES_MAX: u8 = 10;
 
-/// Number of local delegates that suffice for each region beyond the second. They then carry eight ninths of an uplink.
-const DELEGATES_PER_REGION: usize = 8;
-
-/// The unfinished pieces beyond which other zones get none to deliver: a time at this node's rate, plus bytes. Where only
-/// uplinks limit the rate, nearby zones finish sooner. Pieces that pile up have met something narrower, such as a line.
-const PILE_TIME: Duration = Duration::from_millis(100);
-const PILE_BYTES: usize = 32 << 10;
-
 /// The recipients of a piece that this node has to pass on.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
@@ -102,8 +92,6 @@ pub(super) struct Forwarder {
     my_region: u8,
     /// The regions with their member counts. This node's region is first, and the others follow by distance.
     regions: Vec<(u8, usize)>,
-    /// Number of the first `regions` that are so near that only zones keep them apart, this node's included.
-    near_regions: usize,
     /// A counter that rotates the choice of relays, so that all members share the load.
     turn: u32,
     /// Duties that have been finished, and wait to be reported.
@@ -124,7 +112,6 @@ impl Forwarder {
             my_key: 0,
             my_region: 0,
             regions: Vec::new(),
-            near_regions: 0,
             turn: first_turn.into(),
             finished: Vec::new(),
             turn_bytes: 0,
@@ -157,9 +144,6 @@ impl Forwarder {
         self.regions = self.layout.regions().collect();
         self.regions.sort_by_key(|&(region, _)| {
             (region != self.my_region, distances.get(&region).copied().unwrap_or(Duration::MAX))
-        });
-        self.near_regions = self.regions.partition_point(|(region, _)| {
-            *region == self.my_region || distances.get(region).is_some_and(|&rtt| rtt <= RADIUS)
         });
     }
 
@@ -533,44 +517,10 @@ impl Forwarder {
             self.fitness(cx, table, member) == Fitness::Good && !self.transport.is_blocked(member)
         };
         let may_stay_local = self.transport.lines.has_nearer_members && regions <= FLAT_MAX;
-        if may_stay_local
-            && self.needs_help()
-            && let Some(helper) = self.choose_helper(cx, table, failed).filter(is_free)
-        {
-            return Some(helper);
-        }
         let local = may_stay_local.then(|| self.choose_nearby(cx, table, 1, failed));
         // A delegate sends a copy to every region. To keep up with one origin, there must be as many delegates as regions.
         let wider = || self.choose_nearby(cx, table, regions.max(FLAT_MAX), failed);
         local.flatten().filter(is_free).or_else(wider)
-    }
-
-    /// Returns whether this node's region has too few delegates for the present load, and no line is the bottleneck.
-    ///
-    /// Among r regions, m local delegates carry only m / (m + r − 2) of an uplink. They do not report that they are busy,
-    /// because their acks wait behind their copies, which slows this node down as if its own uplink were full.
-    fn needs_help(&self) -> bool {
-        let bbr = self.transport.bbr();
-        let needed = DELEGATES_PER_REGION * self.regions.len().saturating_sub(2);
-        self.regions.first().is_some_and(|&(_, local)| local < needed)
-            && bbr.is_full()
-            && self.duties.bytes() <= bytes_at(bbr.bandwidth(), PILE_TIME) + PILE_BYTES
-    }
-
-    /// Chooses a delegate in a nearby zone, unless this node's own region has the turn.
-    ///
-    /// Every region has one uplink to spare, whatever its size, so the regions take equal turns.
-    fn choose_helper(
-        &self,
-        cx: &Context,
-        table: &Table,
-        failed: Option<MemberId>,
-    ) -> Option<MemberId> {
-        let turn = self.turn as usize;
-        let index = turn.checked_rem(self.near_regions).filter(|&index| index > 0)?;
-        let span =
-            self.layout.whole_region(self.regions.get(index)?.0, turn / self.near_regions)?;
-        self.answering(cx, table, self.layout.members(span).filter(|&it| Some(it) != failed))
     }
 
     /// Chooses a member, round-robin, from the nearest regions that together have at least `wanted` members.
