@@ -7,7 +7,8 @@
 //! entry:    name of a map | generation of the sender's copy, or 0 if it has none
 //! ```
 //!
-//! Numbers are varints, and each name has its length in front.
+//! Numbers are varints, and each name has its length in front. An answer without entries is a *deferral*: its sender has one
+//! of the maps, but does not list the asker yet.
 
 use rumormill::NodeName;
 use rumormill::codec::{Reader, Write as _};

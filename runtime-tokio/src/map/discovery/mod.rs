@@ -101,6 +101,8 @@ struct MemberMaps {
     /// Time at which the member was met with this fingerprint.
     met_at: Instant,
     has_spoken: bool,
+    /// Whether the member has said that it has one of our maps, but does not list us yet.
+    has_deferred: bool,
     /// Whether the member's metadata has another format or is too long, so that a missing tag says nothing.
     may_lack_tag: bool,
     silence: SilenceCheck,
@@ -119,7 +121,7 @@ impl MemberMaps {
 
     /// Returns whether the member is a stranger whose silence does not count as a "no" yet.
     fn is_unchecked(&self) -> bool {
-        self.is_stranger() && !self.silence.is_over()
+        self.is_stranger() && (self.has_deferred || !self.silence.is_over())
     }
 
     /// Returns whether a loading map must wait for the check of this member's silence.
@@ -185,13 +187,25 @@ impl Discovery {
         };
         let Some(message) = DiscoveryMessage::decode(payload) else { return false };
         self.read_members(node, now);
+        // The source port of a stream is not the address of its sender.
+        let source = match from {
+            _ if *delivery != Delivery::BestEffort => None,
+            Sender::Addr(addr) => Some(*addr),
+            Sender::Member(name) => node.member(name.as_bytes()).map(|member| member.addr),
+        };
+        let listed = self.members.get_mut(&message.from).filter(|it| Some(it.addr) == source);
+        if !message.is_question && message.maps.is_empty() {
+            if let Some(member) = listed {
+                member.has_deferred = true;
+            }
+            return true;
+        }
+        if let Some(source) = source.filter(|_| message.is_question && listed.is_none()) {
+            self.defer_answer(node, now, source, &message);
+        }
         self.on_message(now, &message);
         if message.is_question {
-            // The source port of a stream is not the address of its sender.
-            let unlisted_addr = match (from, delivery) {
-                (Sender::Addr(addr), Delivery::BestEffort) => Some(*addr),
-                _ => None,
-            };
+            let unlisted_addr = source.filter(|_| matches!(from, Sender::Addr(_)));
             self.note_asker(Asker { name: message.from.clone(), asked_at: now, unlisted_addr });
             let maps = message.maps.iter().map(|&(map, _)| (map, self.own.get(map).copied()));
             let from = node.local().name.clone();
@@ -205,6 +219,24 @@ impl Discovery {
             }
         }
         true
+    }
+
+    /// Tells an asker that we do not list to wait for our answer, unless our tags say so already.
+    fn defer_answer(
+        &self,
+        node: &mut Node,
+        now: Instant,
+        to: SocketAddr,
+        question: &DiscoveryMessage<'_>,
+    ) {
+        if node.local().tag(MAPS_TAG).is_none()
+            && question.maps.iter().any(|&(map, _)| self.own.contains_key(map))
+        {
+            let from = node.local().name.clone();
+            let deferral = DiscoveryMessage { is_question: false, from, maps: Vec::new() };
+            // The asker repeats its question, so a deferral may be lost.
+            let _ = node.send_to_addr(now, to, CHANNEL, &deferral.encode());
+        }
     }
 
     /// Records that a member no longer waits for our answer, so that a leave does not wait for it if it fails.
@@ -330,6 +362,10 @@ impl Discovery {
                         && matches!(fingerprint, (Support::Unknown, Err(_))) =>
                 {
                     known.fingerprint = fingerprint;
+                    // This may be another process, which never answers. A holder gets the time to defer again.
+                    if std::mem::take(&mut known.has_deferred) {
+                        known.silence = SilenceCheck::new(now);
+                    }
                     (known.attempts, known.ask_at, self.wake_at) = (0, Some(now), Some(now));
                     known
                 }
@@ -370,6 +406,7 @@ impl Discovery {
             addr,
             met_at: now,
             has_spoken: false,
+            has_deferred: false,
             may_lack_tag: false,
             silence: SilenceCheck::new(now),
             shared,
@@ -429,7 +466,7 @@ impl Discovery {
     /// Number of members that are known to have this map, or known to lack it.
     pub(super) fn count_answers(&self, map: &str) -> usize {
         let is_known = |member: &&MemberMaps| {
-            !member.unanswered.contains_key(map) || member.is_stranger() && member.silence.is_over()
+            !member.unanswered.contains_key(map) || member.is_stranger() && !member.is_unchecked()
         };
         self.members.values().filter(is_known).count()
     }
@@ -452,7 +489,8 @@ fn ask_member(
     own: &BTreeMap<String, u64>,
     (name, member): (&NodeName, &mut MemberMaps),
 ) {
-    let is_given_up = member.is_stranger() && member.attempts >= QUICK_ATTEMPTS;
+    let is_given_up =
+        member.is_stranger() && !member.has_deferred && member.attempts >= QUICK_ATTEMPTS;
     // A question that arrives after our leave message would look like that of a successor.
     if member.unanswered.is_empty() || is_given_up || node.is_leaving() {
         member.ask_at = None;

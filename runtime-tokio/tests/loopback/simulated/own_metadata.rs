@@ -171,3 +171,22 @@ fn a_member_that_restarts_before_its_network_does_not_count_the_losses_of_its_pr
         Ok(())
     });
 }
+
+#[test]
+fn a_member_waits_for_a_holder_although_its_seed_has_not_told_it_of_its_move() {
+    simulate(0..2, async |sim| {
+        let [ada, _bob] = start_pair().await;
+        ada.map("flags").await?.set("key", "value")?;
+        sim.crash("bob").await;
+        // Eve meets the successor first, and so accepts its address at once.
+        let [bob, eve] = [start("bob", 3).await, start("eve", 4).await];
+        bob.join_hosts(["eve:7946"]).await?;
+        sleep(2 * SECOND).await;
+        bob.join_hosts(["ada:7946"]).await?;
+        let map = bob.map("flags").await?;
+        sim.wait_until(2 * MINUTE, || !map.is_incomplete()).await;
+        assert!(map.get("key").is_some());
+        drop(eve);
+        Ok(())
+    });
+}
