@@ -403,8 +403,8 @@ impl Recipient {
         self.link.is_some_and(|link| link.since + turn(cx) <= self.progress_at)
     }
 
-    /// Returns the time since which the stream has made no progress, if that is a full `turn` ago. A stream without a session
-    /// does not count, because its message cannot be sent again.
+    /// Returns the time since which the stream has made no progress, if that is two turns ago. The progress reports of a healthy
+    /// stream are more than one `turn` apart. A stream without a session does not count, because its message cannot be sent again.
     pub(super) fn stalled_since(&self, cx: &Context) -> Option<Instant> {
         let link = self.link?;
         let since = match link.stage {
@@ -414,7 +414,7 @@ impl Recipient {
             }
             LinkStage::Single => return None,
         };
-        (since + turn(cx) <= cx.now).then_some(since)
+        (since + turn(cx) * 2 <= cx.now).then_some(since)
     }
 
     pub(super) fn is_forgettable(&self, cx: &Context) -> bool {
