@@ -386,8 +386,8 @@ impl<'a> FeedStatus<'a> {
     }
 }
 
-/// The first broadcast of a feed that the sender knows of. Only a member that has asked gets this message, because release
-/// 0.1.6 cannot decode it.
+/// The first broadcast of a feed that the sender knows of, or the first after a new member. Only a member that has asked gets
+/// this message, because release 0.1.6 cannot decode it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FeedStart<'a> {
     pub(crate) position: Position,

@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
 
-use super::witness::ActivePeriod;
+use super::witness::{ActivePeriod, Marks};
 use super::{Via, origin_name};
 use crate::identity::{BootEpoch, NodeName};
 use crate::membership::member::MemberId;
@@ -66,6 +66,7 @@ pub(super) struct Feed {
     /// No serial from this one on has arrived.
     pub(super) arrived_end: u32,
     pub(super) period: Option<ActivePeriod>,
+    pub(super) marks: Marks,
     /// The origin has finished sending all serials below this one. A missing lower serial is therefore lost, not late.
     pub(super) settled: u32,
     /// The application has been given this serial out of order. Later broadcasts do not wait for those before it.

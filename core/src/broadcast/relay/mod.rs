@@ -249,6 +249,7 @@ impl RelayRoute {
             self.me = Some(me);
             if table.live() > 1 {
                 self.member_since.get_or_insert(cx.now);
+                self.witness.note_members(table);
             }
             if self.started_at.is_some() {
                 self.reconcile_audience(cx, table);

@@ -366,7 +366,7 @@ impl RelayRoute {
     ) {
         let Progress { feed, needed_from, settled, has_heartbeat, wants_heartbeat, .. } = progress;
         if progress.wants_start {
-            self.send_feed_start(cx.now, table, from, feed);
+            self.send_feed_start(cx.now, table, from, feed, has_heartbeat);
         }
         if feed != self.backlog.feed() {
             return;

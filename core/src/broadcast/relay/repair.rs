@@ -24,7 +24,7 @@ use super::feeds::{Loss, RepairSource};
 use super::layout::is_peer;
 use super::supply::ENTRIES_MAX;
 use super::wants::{ReplayWindow, RequestKind};
-use super::witness::ActivePeriod;
+use super::witness::{ActivePeriod, may_have_been_away};
 use super::{RelayRoute, Via};
 use crate::context::Context;
 use crate::event::EventKind;
@@ -139,6 +139,7 @@ impl RelayRoute {
             self.feeds.get_mut(piece.position.feed).filter(|_| piece.data.age_ms < u16::MAX)
         {
             ActivePeriod::extend(&mut state.period, piece.position.serial, now.before(age));
+            state.marks.note(piece.position.serial, now.before(age), self.witness.newcomer_at);
         }
         if !piece.data.off_tree {
             requests.lateness = requests.lateness.max(age);
@@ -304,6 +305,7 @@ impl RelayRoute {
         };
         // A new member can still fetch all broadcasts since its join, and their pieces tell their age.
         let wants_start = self.was_member(cx.now, cx.params.payloads_found_for())
+            && may_have_been_away(cx)
             && self.feeds.has_uncounted(feed);
         let witness =
             state.holder.filter(|&it| wants_start && it != origin && state.may_be_orphaned(table));

@@ -8,6 +8,9 @@
 //! 3. C answers with A's name, and with the age of the first broadcast. B was a member by then, and reports the gap.
 //!
 //! If A is still running, it answers that question itself.
+//!
+//! A's feed may also be older than B, if B was paused right after its join. C therefore *marks* the first broadcast after
+//! each new member, and tells the ages of those too. B counts from the first one that is younger than its membership.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -16,7 +19,7 @@ use super::RelayRoute;
 use super::feeds::{FORGOTTEN_AFTER, Feed};
 use crate::context::Context;
 use crate::identity::NodeName;
-use crate::membership::member::MemberId;
+use crate::membership::member::{MemberId, MemberState};
 use crate::membership::table::Table;
 use crate::time::Instant;
 use crate::wire::relay::{FeedStart, Offer, Position, RelayControl};
@@ -30,6 +33,36 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Maximum number of such feeds in one list of offers. The feeds take turns.
 const OFFERS_MAX: usize = 4;
+
+/// Maximum number of marks in one feed. A member whose mark was evicted counts from a later one.
+const MARKS_MAX: usize = 8;
+
+/// Returns whether this node has ever seen a sign of an outage. Otherwise an unknown feed comes from a cluster that has merged
+/// with ours, and whose broadcasts were not meant for us.
+pub(super) const fn may_have_been_away(cx: &Context) -> bool {
+    cx.stats.pauses > 0 || cx.stats.probes_failed > 0 || cx.stats.refutations > 0
+}
+
+/// The serials and start times of the first broadcasts of a feed after the latest new members, oldest first.
+#[derive(Debug, Default)]
+pub(super) struct Marks(Vec<(u32, Instant)>);
+
+impl Marks {
+    /// Records a broadcast that was started at the time `at`, if it is the first since `newcomer_at`.
+    pub(super) fn note(&mut self, serial: u32, at: Instant, newcomer_at: Instant) {
+        if at < newcomer_at {
+            return;
+        }
+        if let Some(last) = self.0.last_mut().filter(|(_, marked_at)| *marked_at >= newcomer_at) {
+            *last = (serial, at).min(*last);
+            return;
+        }
+        if self.0.len() == MARKS_MAX {
+            self.0.remove(0);
+        }
+        self.0.push((serial, at));
+    }
+}
 
 /// The period in which this node has sent or received the broadcasts of a feed.
 #[derive(Clone, Copy, Debug)]
@@ -57,9 +90,16 @@ pub(super) struct Witness {
     offers: Vec<Offer>,
     next_index: usize,
     sweep_at: Instant,
+    /// The latest time at which a member has appeared or returned.
+    pub(super) newcomer_at: Instant,
 }
 
 impl Witness {
+    pub(super) fn note_members(&mut self, table: &Table) {
+        let alive = table.iter().filter(|(_, record)| record.state == MemberState::Alive);
+        self.newcomer_at = alive.map(|(_, record)| record.since).fold(self.newcomer_at, Ord::max);
+    }
+
     pub(super) const fn has_offers(&self) -> bool {
         !self.offers.is_empty()
     }
@@ -94,19 +134,35 @@ impl RelayRoute {
         self.member_since.is_some_and(|at| at + ago <= now)
     }
 
-    /// Tells a member when a feed began, if that was recently.
-    pub(super) fn send_feed_start(&mut self, now: Instant, table: &Table, to: MemberId, feed: u64) {
+    /// Tells a member when a feed began, if that was recently. A member that the origin may never tell what it is owed also
+    /// gets the marks.
+    pub(super) fn send_feed_start(
+        &mut self,
+        now: Instant,
+        table: &Table,
+        to: MemberId,
+        feed: u64,
+        has_heartbeat: bool,
+    ) {
         let known = if feed == self.backlog.feed() {
             self.own_period.zip(self.me.and_then(|me| table.name_of(me)))
         } else {
             self.feeds.get(feed).and_then(|state| state.period.zip(state.origin.clone()))
         };
         let Some((period, origin)) = known else { return };
-        let age = now.saturating_since(period.first_at);
+        let mut starts = alloc::vec![(period.first_serial, period.first_at)];
+        if let Some(state) =
+            self.feeds.get(feed).filter(|it| !has_heartbeat && it.may_be_orphaned(table))
+        {
+            starts
+                .extend(state.marks.0.iter().filter(|&&(serial, _)| serial > period.first_serial));
+        }
         // A broadcast from before the start of our clock has no usable time.
-        if age < WITNESSED_FOR && period.first_at > Instant::ZERO {
+        starts.retain(|&(_, at)| now < at + WITNESSED_FOR && at > Instant::ZERO);
+        for (serial, at) in starts {
+            let age = now.saturating_since(at);
             let start = FeedStart {
-                position: Position { feed, serial: period.first_serial },
+                position: Position { feed, serial },
                 age_ms: u32::try_from(age.as_millis()).unwrap_or(u32::MAX),
                 origin: origin.as_bytes(),
             };
@@ -126,6 +182,16 @@ impl RelayRoute {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_feed_keeps_one_mark_for_each_of_the_latest_newcomers() {
+        let time = |seconds: u32| Instant::ZERO + Duration::from_secs(seconds.into());
+        let mut marks = Marks::default();
+        for serial in 0..100 {
+            marks.note(serial, time(serial), time(serial / 10 * 10));
+        }
+        assert!(marks.0.iter().map(|&(serial, _)| serial).eq((20..100).step_by(10)));
+    }
 
     #[test]
     fn witnessed_feeds_take_turns_in_short_lists() {
