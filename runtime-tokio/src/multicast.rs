@@ -55,7 +55,11 @@ impl Cluster {
     ///
     /// All members of the group receive each message once, despite packet loss. If some messages are no longer
     /// available, a member gets [`GroupEvent::Missed`] in their place. The participants recognise each other by an
-    /// internal tag, which takes up to 17 bytes more than the name.
+    /// internal tag, which takes up to 8 further bytes for this member's epoch if there is room.
+    ///
+    /// A member whose tags leave fewer than 38 bytes free depends on that epoch. If any participant has no room for it or runs
+    /// release 0.1.6, the member logs a warning and enters the group anew without it. Messages that are in flight at that
+    /// moment can be reordered, lost or repeated, and the group can lose the member's messages after a restart under the same name.
     ///
     /// With a total order, delivery starts when `members` participants are present, and continues while a majority is
     /// alive. A member that [leaves](Self::leave) no longer counts, so the group can shrink to one member and grow

@@ -27,8 +27,8 @@ pub const GROUP_LEN_MAX: usize = 64;
 /// Predicate that decides whether a member of the cluster belongs to the group.
 pub type Belongs = Box<dyn Fn(&Member<'_>) -> bool + Send>;
 
-/// Closure that restarts a machine under another identity.
-type Restart<M> = Box<dyn FnOnce(&mut M, Peer) + Send>;
+/// Closure that restarts a machine under another identity. It returns `false` if the machine is not ready for that yet.
+type Restart<M> = Box<dyn Fn(&mut M, Instant, Peer) -> bool + Send>;
 
 /// Driver that runs a machine on a node.
 ///
@@ -43,8 +43,14 @@ pub struct MachineDriver<M> {
     belongs: Belongs,
     /// The key of the tag in which the members publish their epochs, if they do.
     epoch_tag: Option<String>,
-    /// This is set while our identity is provisional. Nobody must learn that identity, so no frames pass in that time.
+    /// This is set while we use an epoch that only the group's tag shows.
     restart: Option<Restart<M>>,
+    /// Whether such an epoch awaits the first other member. No frames pass until then, so that a fallback goes unnoticed.
+    is_provisional: bool,
+    /// Whether we give that epoch up as soon as the machine is ready.
+    must_fall_back: bool,
+    /// The members whose frames have shown since the last update that they have given up their epochs.
+    fallen_back: BTreeSet<NodeName>,
     members: BTreeSet<Peer>,
     dead: BTreeSet<NodeName>,
     /// For each member, the ids and hashes of the long frames that may still be in the node's queue, oldest first.
@@ -80,7 +86,8 @@ impl MachineDriver<Multicast> {
     ///
     /// The group can then tell the boots of a member apart even if its other tags leave no room for the node's advert. Release
     /// 0.1.6 leaves the value empty, and knows such a member only under the epoch 0. A member without an advert therefore
-    /// falls back to that epoch if it finds an empty value among the first members that it meets.
+    /// falls back to that epoch as soon as a live member has an empty value, which you may also publish for lack of room. To
+    /// members that knew the former epoch, that looks like a leave and a restart.
     #[doc(hidden)]
     #[must_use]
     pub fn for_tag(
@@ -96,13 +103,25 @@ impl MachineDriver<Multicast> {
             // Room is scarce, so this epoch has only six digits.
             let [.., a, b, c] = settings.seed;
             own.epoch = BootEpoch(u32::from_be_bytes([0, a.max(0x10), b, c]));
-            restart = Some(Box::new(move |machine, own| machine.restart_as(own, &settings)));
+            restart = Some(Box::new(move |machine, now, own| {
+                let is_ready = machine.vacate(now);
+                if is_ready {
+                    machine.restart_as(own, &settings);
+                }
+                is_ready
+            }));
         }
         let key = String::from(tag);
         let belongs = Box::new(move |member: &Member<'_>| member.tag(&key).is_some());
         let make = |_| Multicast::new(now, own.clone(), &settings);
         let driver = Self::new(node, channel, tag, belongs, make);
-        Self { own, epoch_tag: Some(tag.into()), restart, ..driver }
+        Self {
+            own,
+            epoch_tag: Some(tag.into()),
+            is_provisional: restart.is_some(),
+            restart,
+            ..driver
+        }
     }
 }
 
@@ -131,6 +150,9 @@ impl<M: Machine> MachineDriver<M> {
             belongs,
             epoch_tag: None,
             restart: None,
+            is_provisional: false,
+            must_fall_back: false,
+            fallen_back: BTreeSet::new(),
             members: BTreeSet::new(),
             dead: BTreeSet::new(),
             queued: BTreeMap::new(),
@@ -199,7 +221,15 @@ impl<M: Machine> MachineDriver<M> {
             return Ok(false);
         }
         let from = Peer::read(&mut reader)?;
-        if from != self.own && self.restart.is_none() {
+        if self.epoch_tag.is_some()
+            && from.epoch == BootEpoch(0)
+            && self.find_member(&from.name).is_some_and(|known| *known != from)
+        {
+            self.fallen_back.insert(from.name.clone());
+            self.is_stale = true;
+        }
+        let is_hidden = self.must_fall_back && !self.members.contains(&from);
+        if from != self.own && !self.is_provisional && !is_hidden {
             let body = frame.slice(frame.len() - reader.len()..);
             self.machine.handle_message(now, &from, &body)?;
         }
@@ -217,8 +247,10 @@ impl<M: Machine> MachineDriver<M> {
 
     /// Runs the machine's timers and sends its messages. Returns the next event for the application, if any.
     pub fn poll(&mut self, node: &mut Node, now: Instant) -> Option<M::Event> {
+        self.is_stale |= self.restart.is_some() && self.lacks_epoch(&node.local());
         if core::mem::take(&mut self.is_stale) {
             self.settle_identity(node);
+            self.try_fall_back(node, now);
             self.update_members(node, now);
         }
         if self.wake_at.is_some_and(|at| at <= now) {
@@ -227,10 +259,11 @@ impl<M: Machine> MachineDriver<M> {
         }
         loop {
             match self.machine.poll_output() {
-                Output::Broadcast(_) if self.restart.is_some() => {}
+                Output::Broadcast(_) if self.is_provisional => {}
                 Output::Send(to, body) => self.send(node, now, &to, &self.frame(&body)),
                 Output::Broadcast(body) => self.broadcast(node, now, &self.frame(&body)),
                 Output::Event(event) => return Some(event),
+                Output::Timer(_) if self.try_fall_back(node, now) => self.update_members(node, now),
                 Output::Timer(at) => {
                     self.wake_at = at;
                     return None;
@@ -243,28 +276,52 @@ impl<M: Machine> MachineDriver<M> {
         u32::from_str_radix(member.tag(self.epoch_tag.as_ref()?)?, 16).ok().map(BootEpoch)
     }
 
+    fn find_member(&self, name: &NodeName) -> Option<&Peer> {
+        let first = Peer { name: name.clone(), epoch: BootEpoch(0) };
+        self.members.range(first..).next().filter(|peer| peer.name == *name)
+    }
+
     fn identify(&self, member: &Member<'_>) -> Peer {
         match self.read_tagged_epoch(member) {
-            // Our own tag may not show a new epoch yet.
-            Some(_) if *member.name == self.own.name => self.own.clone(),
+            _ if self.epoch_tag.is_none() => peer(member),
+            // Our own tag may not show our present epoch.
+            _ if *member.name == self.own.name => self.own.clone(),
             Some(epoch) => Peer { name: member.name.clone(), epoch },
-            None => peer(member),
+            None if member.advert.is_some() || self.fallen_back.contains(member.name) => {
+                peer(member)
+            }
+            // A member whose tags have crowded out its epoch still needs that epoch to hand over its seat.
+            None => self.find_member(member.name).cloned().unwrap_or_else(|| peer(member)),
         }
     }
 
-    /// Makes a provisional identity final, once the group has another member.
+    fn lacks_epoch(&self, member: &Member<'_>) -> bool {
+        (self.belongs)(member) && self.read_tagged_epoch(member).is_none()
+    }
+
+    /// Decides to give up an epoch that only the group's tag shows, if some member may be unable to read it there.
     fn settle_identity(&mut self, node: &Node) {
-        let others =
-            || node.members().live().filter(|it| *it.name != self.own.name && (self.belongs)(it));
-        if self.restart.is_none() || others().next().is_none() {
-            return;
+        let live = || node.members().live();
+        self.is_provisional = self.is_provisional
+            && !live().any(|it| *it.name != self.own.name && (self.belongs)(&it));
+        self.must_fall_back |= self.restart.is_some() && live().any(|it| self.lacks_epoch(&it));
+    }
+
+    /// Changes our identity if that is due and the machine is ready. Returns whether it has changed.
+    fn try_fall_back(&mut self, node: &Node, now: Instant) -> bool {
+        let Some(restart) = self.restart.as_ref().filter(|_| self.must_fall_back) else {
+            return false;
+        };
+        let own = peer(&node.local());
+        if !restart(&mut self.machine, now, own.clone()) {
+            return false;
         }
-        let must_fall_back = others().any(|member| self.read_tagged_epoch(&member).is_none());
-        if let Some(restart) = self.restart.take().filter(|_| must_fall_back) {
-            self.own.epoch = peer(&node.local()).epoch;
-            self.dead.clear();
-            restart(&mut self.machine, self.own.clone());
-        }
+        self.own = own;
+        self.restart = None;
+        self.must_fall_back = false;
+        self.is_provisional = false;
+        self.dead.clear();
+        true
     }
 
     /// Passes any changes of the live and dead members to the machine.
@@ -272,9 +329,16 @@ impl<M: Machine> MachineDriver<M> {
         let group = || node.members().filter(|member| (self.belongs)(member));
         let dead = group().filter(|member| member.state == MemberState::Dead);
         let dead: BTreeSet<NodeName> = dead.map(|member| member.name.clone()).collect();
-        let live = group().filter(|member| member.state.is_live());
+        // Our seat must not go to a newcomer that cannot recognise us, so that member stays hidden until we have fallen back.
+        let is_hidden = |member: &Member<'_>| {
+            self.must_fall_back
+                && self.lacks_epoch(member)
+                && self.find_member(member.name).is_none()
+        };
+        let live = group().filter(|member| member.state.is_live() && !is_hidden(member));
         let mut live: BTreeSet<Peer> = live.map(|member| self.identify(&member)).collect();
         live.insert(self.own.clone());
+        self.fallen_back.clear();
         // When a member dies or returns, we add it to its new set before we remove it from the old one. If it were in
         // neither set, the machine would briefly compute too small a quorum.
         if !dead.is_subset(&self.dead) {

@@ -14,6 +14,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll, Waker};
 use std::{fmt, io};
 
+use rumormill::wire::META_LEN_MAX;
 use rumormill::wire::tags::Advert;
 use rumormill::{BootEpoch, Channel, Event, Instant, Member, MetaError, Node, Tags};
 use rumormill_group::driver::GROUP_LEN_MAX;
@@ -335,7 +336,7 @@ impl Machines {
                 self.checked_meta = None;
                 tracing::warn!(
                     group = group.name,
-                    "another member may run release 0.1.6, so the group can lose this member's messages after a restart under the same name: upgrade all members, or shorten the tags by 38 bytes"
+                    "a member has no room for its epoch in its tags or runs release 0.1.6, so the group can lose this member's messages after a restart under the same name: upgrade all members, or shorten the tags by 38 bytes"
                 );
             }
         }
@@ -412,7 +413,8 @@ impl Machines {
         let omits_epochs = !self.has_own_epoch
             && has_room_for_advert(&without_epochs)
             && !has_room_for_advert(&meta);
-        Ok(if omits_epochs { without_epochs } else { meta })
+        // The application's tags come first too. A group that finds its own value empty does without its epoch.
+        Ok(if omits_epochs || meta.len() > META_LEN_MAX { without_epochs } else { meta })
     }
 
     /// Sets the application's tags, and adds those of the machines.

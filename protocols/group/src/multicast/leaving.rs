@@ -63,6 +63,30 @@ impl Multicast {
             return;
         }
         self.leave = Some(Leave { status: LeaveStatus::Draining, progress: None, stalls_at: now });
+        if self.vacates_until.take().is_none() {
+            self.give_up_seat();
+        }
+        self.update_leave();
+    }
+
+    /// Prepares a change of identity, and returns whether it may happen now. Call this until it returns `true`.
+    ///
+    /// A voter first hands over its seat, because a total order stops for good if a majority restarts at once.
+    pub(crate) fn vacate(&mut self, now: Instant) -> bool {
+        self.enter(now);
+        if self.total.is_none() || self.members.len() == 1 {
+            return true;
+        }
+        if self.leave.is_none() && self.vacates_until.is_none() {
+            self.vacates_until = Some(self.now + STALL_TIMEOUT);
+            self.give_up_seat();
+        }
+        let is_done =
+            self.count_undelivered() == 0 && self.total.as_ref().is_some_and(Total::has_left);
+        self.vacates_until.is_some_and(|at| is_done || at <= self.now)
+    }
+
+    fn give_up_seat(&mut self) {
         if !self.open.is_empty() {
             self.close_parcel();
         }
@@ -72,7 +96,6 @@ impl Multicast {
         if let Some(total) = &mut self.total {
             total.leave(self.now);
         }
-        self.update_leave();
     }
 
     /// Returns the state of the leave as of the last poll, or `None` if [`leave`](Self::leave) was not called.

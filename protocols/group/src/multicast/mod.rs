@@ -187,6 +187,8 @@ pub struct Multicast {
     total: Option<Total>,
     serves: bool,
     leave: Option<Leave>,
+    /// The time at which this member stops waiting to hand over its seat before a change of its identity.
+    vacates_until: Option<Instant>,
 
     /// Our messages that wait for the next parcel. `open_len` is their encoded length.
     open: Vec<Bytes>,
@@ -238,6 +240,7 @@ impl Multicast {
             total,
             serves: false,
             leave: None,
+            vacates_until: None,
             open: Vec::new(),
             open_len: 0,
             sent_at: None,
@@ -282,7 +285,7 @@ impl Multicast {
     /// Number of bytes of messages that may be sent now.
     #[must_use]
     pub fn room(&self) -> usize {
-        if self.leave.is_some() {
+        if self.leave.is_some() || self.vacates_until.is_some() {
             return 0;
         }
         let waits = self.logs.get(&self.own).map_or(0, |log| log.bytes);
@@ -313,8 +316,17 @@ impl Multicast {
         self.open.len() + parcels.map(|parcel| parcel.messages.len()).sum::<usize>()
     }
 
-    /// Starts again under another identity, and keeps the undelivered messages. No other member must know the old identity.
+    /// Starts again under another identity, and keeps the undelivered messages. In a total order, a member that has got
+    /// one of them under the old identity may deliver it twice.
     pub(crate) fn restart_as(&mut self, own: Peer, settings: &Settings) {
+        if self.total.is_none() && (self.members.len() > 1 || !self.gone.is_empty()) {
+            // Only votes are bound to the identity. The logs stay, or we would deliver again what the others still keep.
+            let former = core::mem::replace(&mut self.own, own);
+            if let Some(log) = self.logs.get(&former).filter(|_| self.order == Order::Causal) {
+                self.seen.insert(former, log.received);
+            }
+            return;
+        }
         let old = core::mem::replace(self, Self::new(self.now, own, settings));
         let log = old.logs.get(&old.own).into_iter();
         for parcel in log.flat_map(|log| log.between(log.delivered + 1, u64::MAX)) {
@@ -638,7 +650,7 @@ impl Machine for Multicast {
             let total = self.total.as_ref().and_then(|total| total.wake_at(self.now));
             let asked = self.state_request.as_ref().map(|asked| asked.again_at);
             self.update_leave();
-            let leave = self.leave.as_ref().and_then(Leave::wake_at);
+            let leave = self.leave.as_ref().and_then(Leave::wake_at).or(self.vacates_until);
             let times = [self.next_parcel_at(), self.ack_at, self.resend_at, total, asked, leave];
             return Output::Timer(times.into_iter().flatten().min());
         }

@@ -84,3 +84,63 @@ fn a_member_shares_a_total_order_with_one_that_reads_no_epochs_from_tags() {
         Ok(group.flush(SECOND).await?)
     });
 }
+
+#[test]
+fn tags_may_take_the_room_of_the_epoch_at_any_time() {
+    // These tags and an empty tag of the group take all 512 bytes.
+    let fill_tags = |member: &Cluster| member.set_tags([("notes", "n".repeat(491))]).unwrap();
+    for (order, is_late) in [
+        (Order::Fifo, true),
+        (Order::Total(Way::Sequencer), true),
+        (Order::Total(Way::Sequencer), false),
+    ] {
+        simulate(0..2, async |sim| {
+            let [ada, bob] = start_joined(&sim, ["ada", "bob"]).await;
+            if sim.seed() % 2 == 0 {
+                set_long_tags(&ada);
+            }
+            if is_late {
+                set_long_tags(&bob)
+            } else {
+                fill_tags(&bob)
+            }
+            let groups = [ada.group("log", order, 2)?, bob.group("log", order, 2)?];
+            for (sender, message) in [(1, "first"), (1, "second"), (0, "third")] {
+                sleep(5 * SECOND).await;
+                groups[sender].send(message).await?;
+                for group in &groups {
+                    expect_message(group, message).await;
+                }
+                groups[sender].flush(5 * SECOND).await?;
+                fill_tags(&bob);
+            }
+            assert_eq!(bob.call(|node, _| node.local().meta.len()), 512);
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn a_running_group_repeats_nothing_when_a_newcomer_without_an_epoch_makes_it_fall_back() {
+    for order in [Order::Fifo, Order::Causal, Order::Total(Way::Sequencer)] {
+        simulate(0..2, async |sim| {
+            let members = start_joined(&sim, HOSTS).await;
+            members[..2].iter().for_each(set_long_tags);
+            let groups = members.each_ref().map(|it| it.group("log", order, 3).unwrap());
+            sleep(5 * SECOND).await;
+            groups[0].send("before").await?;
+            sleep(SECOND).await;
+            let joe = sim.start("joe").await;
+            joe.set_tags([("notes", "n".repeat(491))])?;
+            let _at_joe = joe.group("log", order, 3)?;
+            joe.join_hosts(["ada:7946"]).await?;
+            sleep(10 * SECOND).await;
+            groups[0].send("after").await?;
+            for group in &groups {
+                expect_message(group, "before").await;
+                expect_message(group, "after").await;
+            }
+            Ok(groups[0].flush(5 * SECOND).await?)
+        });
+    }
+}
