@@ -82,8 +82,6 @@ pub(super) struct Backlog {
     in_flight: usize,
     /// The most bytes that were in flight since the flight began, or since the window was last reduced.
     flight_peak: usize,
-    /// The shortest time that the cluster has needed for a piece since the flight began.
-    quickest: Option<Duration>,
     cut_at: Option<Instant>,
     relaxed_at: Instant,
     /// The token bucket for direct copies: the available bytes, and the time of the last refill.
@@ -101,7 +99,6 @@ impl Backlog {
             window_max: WINDOW_MAX.min(window_max),
             in_flight: 0,
             flight_peak: 0,
-            quickest: None,
             cut_at: None,
             relaxed_at: Instant::ZERO,
             direct: (DIRECT_BYTES_MAX, Instant::ZERO),
@@ -278,9 +275,7 @@ impl Backlog {
 
     /// Releases a piece that the whole cluster has acknowledged, and adjusts the window.
     pub(super) fn on_done(&mut self, now: Instant, duty: &Duty) {
-        let took = now.saturating_since(duty.began_at);
-        let quickest = self.quickest.map_or(took, |earlier| earlier.min(took));
-        self.quickest = (self.in_flight > duty.len).then_some(quickest);
+        let was_full = self.in_flight >= self.window;
         if duty.is_congested {
             // A piece that was sent before the last reduction cannot show whether that reduction was enough.
             if self.cut_at.is_none_or(|at| duty.began_at >= at) {
@@ -291,23 +286,12 @@ impl Backlog {
                 self.window = (used / 4 * 3).max(WINDOW_MIN);
                 (self.cut_at, self.relaxed_at) = (Some(now), now);
             }
-        } else {
-            let growth = self.growth(now, duty.len, took <= quickest * 2);
+        } else if was_full {
+            let is_cautious = self.cut_at.is_some_and(|at| now < at + CAUTION_FOR);
+            let growth = if is_cautious { duty.len / 8 } else { duty.len };
             self.window = (self.window + growth).min(self.window_max);
         }
         self.in_flight -= duty.len;
-    }
-
-    /// Returns the bytes by which the ack of a piece of `len` bytes widens the window.
-    fn growth(&self, now: Instant, len: usize, was_prompt: bool) -> usize {
-        let is_full = self.in_flight >= self.window;
-        if self.cut_at.is_some_and(|at| now < at + CAUTION_FOR) {
-            return if is_full { len / 8 } else { 0 };
-        }
-        // Acks come in batches, and only the first of a batch finds the window full. The others count only if their pieces
-        // were prompt, because a wider window would just lengthen the queue in which a late piece has waited.
-        let is_needed = was_prompt && self.bytes > 0 && self.in_flight * 2 >= self.window;
-        if is_full || is_needed { len } else { 0 }
     }
 
     /// Lets a reduced window recover while the backlog is empty. Call this at each gossip tick.
@@ -398,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn the_window_grows_when_full_and_is_cut_once_per_flight() {
+    fn the_window_grows_only_when_full_and_is_cut_once_per_flight() {
         let (mut backlog, later) = (Backlog::new(1, WINDOW_MAX), NOW + Duration::from_millis(10));
         finish(&mut backlog, WINDOW_INITIAL - 1, [NOW, NOW], false);
         finish(&mut backlog, WINDOW_INITIAL, [NOW, NOW], false);
@@ -410,19 +394,6 @@ mod tests {
         assert_eq!(backlog.window, 60_100, "growth is cautious after a cut");
         finish(&mut backlog, 80_000, [later, later + CAUTION_FOR], false);
         assert_eq!(backlog.window, 60_900);
-    }
-
-    #[test]
-    fn a_half_used_window_grows_while_pieces_wait_unless_they_are_late_or_it_was_just_cut() {
-        let mut backlog = Backlog::new(1, WINDOW_MAX);
-        backlog.push(rumor(1, 10), usize::MAX);
-        finish(&mut backlog, WINDOW_INITIAL / 2 - 1, [NOW, NOW], false);
-        finish(&mut backlog, WINDOW_INITIAL / 2, [NOW, NOW], false);
-        finish(&mut backlog, WINDOW_INITIAL - 1, [NOW, NOW + CAUTION_FOR], false);
-        assert_eq!(backlog.window, WINDOW_INITIAL + 800);
-        finish(&mut backlog, 80_000, [NOW, NOW], true);
-        finish(&mut backlog, 50_000, [NOW, NOW], false);
-        assert_eq!(backlog.window, 60_000);
     }
 
     #[test]
