@@ -610,7 +610,7 @@ impl Replica {
             wire::DirectMessage::AckRequest { write } => self.on_ack_request(from, write),
             wire::DirectMessage::Ack { write } => self.on_ack(from, write),
             wire::DirectMessage::FetchRequest(request) => {
-                self.on_fetch_request(now, from, request, via)
+                self.on_fetch_request(now, from, request, via);
             }
             wire::DirectMessage::Batch(batch) => {
                 self.check_times(&batch.records)?;
@@ -618,10 +618,10 @@ impl Replica {
             }
             wire::DirectMessage::LedgerPage(page) => self.on_ledger_page(now, from, &page, via),
             wire::DirectMessage::CurrentWrites(left) => {
-                self.on_current_writes(now, from, left, via)?
+                self.on_current_writes(now, from, left, via)?;
             }
             wire::DirectMessage::CheckRequest(request) => {
-                self.on_check_request(from, &request, via)
+                self.on_check_request(from, &request, via);
             }
             wire::DirectMessage::Digests(digests) => self.on_digests(now, from, &digests),
             wire::DirectMessage::RepairRequest(request) => {
