@@ -55,7 +55,9 @@ def wrong_clock(context: Context) -> None:
     wait_for_keys([a, b, c], 11, timeout=180)
     expect([metric(node, "kv_repairs_total") for node in (a, b, c)] == [0, 0, 10], "only c needs repairs")
     wait_until(lambda: "has been repaired" in c.log(), "c logs the repair")
-    wait_until(lambda: "store: last compared with another copy" in c.cli("doctor").text, "doctor reports a comparison", 60)
+    wait_until(
+        lambda: "store: last compared with another copy" in c.cli("doctor").text, "doctor reports a comparison", 60
+    )
 
 
 def interrupted_load(context: Context) -> None:

@@ -23,7 +23,11 @@ def wait_for_values(nodes: list[Node], values: dict[str, str], timeout: float = 
         with node.redis() as client:
             return {key.decode(): (client.call("GET", key) or b"").decode() for key in client.call("KEYS", "*")}
 
-    wait_until(lambda: all(read(node) == values for node in nodes), lambda: f"the keys are right: {[sorted(read(node)) for node in nodes]}", timeout)
+    wait_until(
+        lambda: all(read(node) == values for node in nodes),
+        lambda: f"the keys are right: {[sorted(read(node)) for node in nodes]}",
+        timeout,
+    )
 
 
 def restart(node: Node, *flags: str) -> None:

@@ -8,7 +8,9 @@ from .section import IP, REDIS_BENCHMARK, REDIS_SERVER, ROOT_USER, Section, Tool
 from .text import find, format_number, format_rate, format_ratio, format_table
 
 RELEASE_VARIABLE = "RUMORMILL_BESIDE"
-RELEASE = Tool("release 0.1.6", f"set {RELEASE_VARIABLE} to its optimised kv-demo", lambda: RELEASE_VARIABLE in os.environ)
+RELEASE = Tool(
+    "release 0.1.6", f"set {RELEASE_VARIABLE} to its optimised kv-demo", lambda: RELEASE_VARIABLE in os.environ
+)
 COMMANDS = ["ping", "set", "get", "incr", "sadd", "hset", "zadd", "mset"]
 PIPELINES = ["Without pipelining", "With pipelines of 16 commands"]
 # The event, its effect, and the words around its time in the output of tests/store.py.
