@@ -35,7 +35,7 @@ pub(crate) struct RunningTime {
     period_began_ms: u64,
     /// The earliest wall time that any reading in this period gives for the period's beginning. 0 without a reading.
     period_wall_ms: u64,
-    /// The value of `period_wall_ms` at the end of the last period.
+    /// The horizon at the beginning of this period. 0 in the first period.
     horizon_ms: u64,
     /// The last trusted reading of the wall clock, which is 0 before the first reading, and its running time.
     trusted_wall_ms: u64,
@@ -99,7 +99,7 @@ impl RunningTime {
         }
     }
 
-    /// Takes a reading of the wall clock, and moves the [horizon](Self::horizon_ms) at the end of each period.
+    /// Takes a reading of the wall clock. The [horizon](Self::horizon_ms) follows the readings of this period and the last.
     pub(crate) fn observe_wall_clock(&mut self, wall_ms: u64, period_ms: u64) {
         if wall_ms.saturating_sub(JUMP_MIN_MS) <= self.wall_ms_before_jump()
             || self.ms.saturating_sub(self.trusted_at_ms) >= JUMP_TRUSTED_AFTER_MS
@@ -111,18 +111,21 @@ impl RunningTime {
         if self.period_wall_ms == 0 || began_ms < self.period_wall_ms {
             self.period_wall_ms = began_ms;
         }
+        self.horizon_ms = self.horizon_ms.min(began_ms.saturating_sub(period_ms));
         if passed_ms >= period_ms {
-            self.horizon_ms = self.period_wall_ms;
+            self.horizon_ms = self.period_wall_ms.saturating_add(passed_ms - period_ms);
             (self.period_began_ms, self.period_wall_ms) = (self.ms, wall_ms);
         }
-        self.horizon_ms = self.horizon_ms.min(wall_ms.saturating_sub(period_ms));
     }
 
-    /// Returns the *horizon*: a wall time that lies at least one period back, and usually less than two.
+    /// Returns the *horizon*: the wall time one period ago, by the slowest recent reading. It is 0 in the first period.
     ///
     /// The horizon is too late only if the wall clock has been ahead for a whole period without a break. It dates the
     /// things that have no end of their own, such as a single share of a counter.
     pub(crate) const fn horizon_ms(&self) -> u64 {
-        self.horizon_ms
+        match self.horizon_ms {
+            0 => 0,
+            began_ms => began_ms.saturating_add(self.ms.saturating_sub(self.period_began_ms)),
+        }
     }
 }

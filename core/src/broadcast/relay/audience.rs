@@ -16,7 +16,7 @@ use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
 
-use super::feeds::FORGOTTEN_AFTER;
+use super::feed_times::FORGOTTEN_AFTER;
 use super::history::History;
 use super::layout::is_peer;
 use crate::log::debug;

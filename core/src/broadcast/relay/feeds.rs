@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
 
-use super::witness::{ActivePeriod, Marks};
+use super::feed_times::{ActivePeriod, FORGOTTEN_AFTER, Marks};
 use super::{Via, origin_name};
 use crate::identity::{BootEpoch, NodeName};
 use crate::membership::member::MemberId;
@@ -24,9 +24,6 @@ const FEEDS_MAX: usize = 16_384;
 
 /// Maximum total number of gaps. A gap beyond the limit is given up at once.
 const GAPS_MAX: usize = 16_384;
-
-/// Time after which the feed of a departed origin is forgotten. Losses during a longer partition are not reported.
-pub(super) const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 
 /// The kinds of member that a node asks in turn for missing broadcasts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

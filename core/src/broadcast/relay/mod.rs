@@ -39,7 +39,7 @@
 //! | `reassembly`, `sequencer` | incomplete payloads, and the order of delivery |
 //! | `feeds`, `repair`, `wants` | the detection of missed broadcasts, requests for them, and their priorities |
 //! | `archive`, `supply` | recent broadcasts, and answers to requests |
-//! | `witness` | the counting of losses that no heartbeat covers |
+//! | `witness`, `feed_times` | the counting of losses that no heartbeat covers |
 //! | `regions`, `anchors` | the choice of this node's region |
 
 mod anchors;
@@ -52,6 +52,7 @@ mod compose;
 mod controls;
 mod copies;
 mod duties;
+mod feed_times;
 mod feeds;
 mod forwarder;
 mod fragment;
@@ -103,12 +104,13 @@ use history::History;
 use origin::DrainCounts;
 use repair::Requests;
 
+use feed_times::ActivePeriod;
 use reassembly::Reassembly;
 use regions::Regions;
 use roll_call::RollCall;
 use sequencer::Sequencer;
 use status::Via;
-use witness::{ActivePeriod, Witness};
+use witness::Witness;
 
 /// A single payload may take at most the route's memory limit divided by this.
 const PAYLOAD_SHARE: usize = 4;

@@ -20,11 +20,12 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use core::time::Duration;
 
 use super::audience::boot_of;
+use super::feed_times::ActivePeriod;
 use super::feeds::{Loss, RepairSource};
 use super::layout::is_peer;
 use super::supply::ENTRIES_MAX;
 use super::wants::{ReplayWindow, RequestKind};
-use super::witness::{ActivePeriod, may_have_been_away};
+use super::witness::may_have_been_away;
 use super::{RelayRoute, Via};
 use crate::context::Context;
 use crate::event::EventKind;

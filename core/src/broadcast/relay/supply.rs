@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use super::duties::DutyId;
-use super::feeds::FORGOTTEN_AFTER;
+use super::feed_times::FORGOTTEN_AFTER;
 use super::fragment::{Fragment, datagram_len_max, message_room};
 use super::{COPIES_MAX, RelayRoute};
 use crate::context::Context;

@@ -16,7 +16,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::RelayRoute;
-use super::feeds::{FORGOTTEN_AFTER, Feed};
+use super::feeds::Feed;
 use crate::context::Context;
 use crate::identity::NodeName;
 use crate::membership::member::{MemberId, MemberState};
@@ -34,54 +34,10 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of such feeds in one list of offers. The feeds take turns.
 const OFFERS_MAX: usize = 4;
 
-/// Maximum number of marks in one feed. A member whose mark was evicted counts from a later one.
-const MARKS_MAX: usize = 8;
-
 /// Returns whether this node has ever seen a sign of an outage. Otherwise an unknown feed comes from a cluster that has merged
 /// with ours, and whose broadcasts were not meant for us.
 pub(super) const fn may_have_been_away(cx: &Context) -> bool {
     cx.stats.pauses > 0 || cx.stats.probes_failed > 0 || cx.stats.refutations > 0
-}
-
-/// The serials and start times of the first broadcasts of a feed after the latest new members, oldest first.
-#[derive(Debug, Default)]
-pub(super) struct Marks(Vec<(u32, Instant)>);
-
-impl Marks {
-    /// Records a broadcast that was started at the time `at`, if it is the first since `newcomer_at`.
-    pub(super) fn note(&mut self, serial: u32, at: Instant, newcomer_at: Instant) {
-        if at < newcomer_at {
-            return;
-        }
-        if let Some(last) = self.0.last_mut().filter(|(_, marked_at)| *marked_at >= newcomer_at) {
-            *last = (serial, at).min(*last);
-            return;
-        }
-        if self.0.len() == MARKS_MAX {
-            self.0.remove(0);
-        }
-        self.0.push((serial, at));
-    }
-}
-
-/// The period in which this node has sent or received the broadcasts of a feed.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct ActivePeriod {
-    first_serial: u32,
-    first_at: Instant,
-    last_at: Instant,
-}
-
-impl ActivePeriod {
-    /// Extends a period by a broadcast that was started at the time `at`.
-    pub(super) fn extend(period: &mut Option<Self>, serial: u32, at: Instant) {
-        // Nobody offers a feed that has been idle for this long, so to later members the feed begins anew.
-        period.take_if(|period| period.last_at + FORGOTTEN_AFTER <= at);
-        let period = period.get_or_insert(Self { first_serial: serial, first_at: at, last_at: at });
-        period.first_serial = period.first_serial.min(serial);
-        period.first_at = period.first_at.min(at);
-        period.last_at = period.last_at.max(at);
-    }
 }
 
 /// The feeds that this node offers in place of their origins.
@@ -181,6 +137,7 @@ impl RelayRoute {
 
 #[cfg(test)]
 mod tests {
+    use super::super::feed_times::Marks;
     use super::*;
 
     #[test]

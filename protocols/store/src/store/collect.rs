@@ -98,12 +98,10 @@ impl Store {
             && since < self.table.ends_at(row)
             && at <= self.running_time.horizon_ms();
         // A clock that was ahead leaves timestamps in the future. Such a tombstone overrules writes that have not even
-        // been made yet, so it must stay at all members until the wall clock has passed it too.
-        let stamp_age_ms =
-            self.now.wall_ms.saturating_sub(self.table.last_time(row, &self.origins).ms());
-        let kept_ms = self.kept_ms();
-        (self.running_time.ms_since(since) > kept_ms || has_expired_long_ago)
-            && stamp_age_ms > kept_ms
+        // been made yet, so it must stay at all members until the horizon has passed it too.
+        let is_stamp_old =
+            self.table.last_time(row, &self.origins).ms() < self.running_time.horizon_ms();
+        (self.running_time.ms_since(since) > self.kept_ms() || has_expired_long_ago) && is_stamp_old
     }
 
     /// Returns the time for which a tombstone is kept, in milliseconds.

@@ -93,6 +93,19 @@ fn neither_a_restart_nor_a_wrong_clock_changes_the_time() {
 }
 
 #[test]
+fn a_tombstone_from_the_future_survives_a_second_jump_of_the_clock() {
+    let mut world = World::new(2, 1);
+    world.set_tombstone_time(MINUTE);
+    world.nodes[0].skew_ms = HOUR.cast_signed();
+    set_and_delete(&mut world, 0, 0..1);
+    for (skew_ms, span_ms) in [(0, 5 * MINUTE), (HOUR, MINUTE)] {
+        world.nodes[0].skew_ms = skew_ms.cast_signed();
+        world.run(span_ms);
+    }
+    assert_eq!(world.store(0).deleted(), 1);
+}
+
+#[test]
 fn tombstones_stay_within_their_budget_and_take_no_room_from_live_keys() {
     let mut world = World::new(3, 1);
     with_limits(&mut world, Limits { bytes_max: 800_000, when_full: FullPolicy::Refuse });
