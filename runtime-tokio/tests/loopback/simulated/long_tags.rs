@@ -100,9 +100,9 @@ fn tags_may_take_the_room_of_the_epoch_at_any_time() {
                 set_long_tags(&ada);
             }
             if is_late {
-                set_long_tags(&bob)
+                set_long_tags(&bob);
             } else {
-                fill_tags(&bob)
+                fill_tags(&bob);
             }
             let groups = [ada.group("log", order, 2)?, bob.group("log", order, 2)?];
             for (sender, message) in [(1, "first"), (1, "second"), (0, "third")] {
