@@ -1,4 +1,4 @@
-//! When an expired value loses its bytes, what its stamp still does, and when a counter loses its expired shares.
+//! Tests of expired keys: the stripping of their values, the effect of their stamps, and the dropping of counter shares.
 
 use kv_store::snapshot;
 
