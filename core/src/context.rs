@@ -4,6 +4,7 @@
 //! The context is a separate field of the node. A component can therefore be borrowed mutably while it uses the context
 //! to report events, queue datagrams and update counters.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -20,6 +21,7 @@ use crate::packing::Packing;
 use crate::rng::{Rng, RngStream, Rngs};
 use crate::stats::Stats;
 use crate::time::Instant;
+use crate::traffic::TrafficClass;
 use crate::wire::Full;
 use crate::wire::packet::{Checksum, PacketWriter};
 
@@ -45,6 +47,8 @@ pub(crate) struct Context {
     pub(crate) datagram: Datagram,
     /// The channels whose broadcasts and messages neither delay a leave nor count as abandoned.
     pub(crate) exempt_from_drain: Vec<Channel>,
+    /// The classes to which the application has assigned its channels.
+    pub(crate) traffic_classes: BTreeMap<Channel, TrafficClass>,
     /// The id of the next event that asks the application for a decision, such as `AskJoin`.
     next_ask: u64,
 }
@@ -66,6 +70,7 @@ impl Context {
             label_mismatch_at: None,
             datagram: Datagram::default(),
             exempt_from_drain: Vec::new(),
+            traffic_classes: BTreeMap::new(),
             next_ask: 0,
             params,
         }
@@ -90,6 +95,11 @@ impl Context {
     /// Records the wake-up time requested from the runtime. If that time has already passed, the lag counts from now.
     pub(crate) fn set_deadline(&mut self, deadline: Option<Instant>) {
         self.announced_deadline = deadline.map(|at| at.max(self.now));
+    }
+
+    pub(crate) fn class_of(&self, channel: Channel) -> TrafficClass {
+        let assigned = || self.traffic_classes.get(&channel).copied();
+        TrafficClass::of_reserved(channel).or_else(assigned).unwrap_or_default()
     }
 
     /// Returns whether a leave waits for the broadcasts and messages of this channel.

@@ -195,6 +195,7 @@ mod serialization;
 mod stats;
 mod streams;
 mod time;
+mod traffic;
 mod transmit_queue;
 mod watch;
 // Public only for Rumormill's own simulator, fuzzers and programs. It is not a stable API.
@@ -232,6 +233,7 @@ pub use output::Output;
 pub use stats::Stats;
 pub use streams::StreamInput;
 pub use time::Instant;
+pub use traffic::TrafficClass;
 pub use watch::Watch;
 pub use wire::{
     DecodeError,

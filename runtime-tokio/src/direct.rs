@@ -1,20 +1,36 @@
 //! Sending of reliable messages to one member, with backpressure.
 
-use rumormill::{Channel, MessageId, NodeName, SendError};
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::task::{Poll, Waker};
+
+use rumormill::{Channel, Instant, MessageId, NodeName, SendError, TrafficClass};
 use tokio::task::coop::consume_budget;
 
 use crate::Cluster;
 use crate::receipts::Receipt;
 use crate::shared::{Shared, State};
+use crate::waitlist::{Ticket, Waitlist};
 
 impl Cluster {
+    /// Sets the [messages](Self::send) and [broadcasts](Self::broadcast) of a channel apart as bulk data, so that this
+    /// member's other traffic does not queue behind them.
+    ///
+    /// All bulk channels keep a common order, but have no order with other channels. Call this at the sender, before it sends
+    /// on the channel. [Requests](Self::request) and their answers are never bulk data, whatever their channel.
+    #[doc(alias("priority", "qos"))]
+    pub fn set_bulk(&self, channel: Channel) {
+        self.shared().lock().node.set_traffic_class(channel, TrafficClass::Bulk);
+    }
+
     /// Sends a reliable message to one member.
     ///
     /// The recipient gets an [`EventKind::Message`] with this member's name from [`events`](Self::events). Messages to
-    /// the same member arrive in order and at most once.
+    /// the same member arrive at most once, and in order unless you have [set some apart](Self::set_bulk).
     ///
     /// The call returns as soon as the message is queued. It waits while 8 MiB are queued for the recipient, so a loop
-    /// sends as fast as the recipient reads. The call is cancel safe: a cancelled call has sent nothing.
+    /// sends as fast as the recipient reads. Calls that wait for the same recipient are served in their order.
+    /// The call is cancel safe: a cancelled call has sent nothing.
     ///
     /// Each queued message is acknowledged or fails, and the [`Receipt`] tells which. A failure is also an
     /// [`EventKind::MessageFailed`] with the payload, so a program may drop its receipts and watch its events instead.
@@ -59,7 +75,9 @@ impl Cluster {
         payload: &[u8],
     ) -> Result<Receipt, SendError> {
         self.shared()
-            .send_when_room(to, channel, payload, |state, id| state.receipts.add(to, id))
+            .send_when_room(to, channel, payload, |state, id| {
+                state.receipts.add(to, state.node.traffic_class(channel), id)
+            })
             .await
     }
 }
@@ -77,19 +95,101 @@ impl Shared {
     ) -> Result<R, SendError> {
         // A loop of sends must let the driver run, also on a runtime with one thread.
         consume_budget().await;
-        loop {
-            let dequeued = self.dequeued.notified();
-            let sent = self.call(|state, now| {
-                if state.listeners.has_ended() {
-                    return Err(SendError::Left);
-                }
-                let id = state.node.send_reliable(now, to, channel, payload)?;
-                Ok(on_queued(state, id))
-            });
-            match sent {
-                Err(SendError::BuffersFull { .. }) => dequeued.await,
-                sent => return sent,
+        let mut call = SendCall { shared: self, to, channel, payload, position: None };
+        poll_fn(|cx| {
+            self.call(|state, now| {
+                let sent = std::task::ready!(call.poll(state, now, cx.waker()));
+                call.leave_waitlist(state, now);
+                Poll::Ready(sent.map(|id| on_queued(state, id)))
+            })
+        })
+        .await
+    }
+}
+
+/// A recipient, and a class of messages. Calls wait only behind others with the same destination.
+type Destination = (NodeName, TrafficClass);
+
+/// The calls that wait for room in the node's queues of reliable messages.
+#[derive(Debug, Default)]
+pub(crate) struct Senders(BTreeMap<Destination, WaitingCalls>);
+
+#[derive(Debug, Default)]
+struct WaitingCalls {
+    waitlist: Waitlist,
+    /// Number of calls with a ticket. The waitlist may have forgotten some of them, and must not issue their tickets again.
+    count: usize,
+}
+
+impl Senders {
+    /// Lets the first call for each destination try again if messages have left the node, and ends the turns that nobody has
+    /// taken. Returns the time at which the driver must call again.
+    pub(crate) fn admit(&mut self, now: Instant, has_new_room: bool) -> Option<Instant> {
+        let due = self.0.values_mut().filter(|it| has_new_room || it.waitlist.has_open_turn());
+        due.filter_map(|calls| calls.waitlist.offer_turn(now)).min()
+    }
+
+    pub(crate) fn wake_all(&mut self) {
+        self.0.values_mut().for_each(|calls| calls.waitlist.wake_all());
+    }
+}
+
+/// A reliable message that is not queued yet. Dropping it gives up its position in the waitlist.
+struct SendCall<'a> {
+    shared: &'a Shared,
+    to: &'a NodeName,
+    channel: Channel,
+    payload: &'a [u8],
+    position: Option<(TrafficClass, Ticket)>,
+}
+
+impl SendCall<'_> {
+    fn poll(
+        &mut self,
+        state: &mut State,
+        now: Instant,
+        waker: &Waker,
+    ) -> Poll<Result<MessageId, SendError>> {
+        if state.listeners.has_ended() {
+            return Poll::Ready(Err(SendError::Left));
+        }
+        let (class, ticket) = self.position.unzip();
+        let class = class.unwrap_or_else(|| state.node.traffic_class(self.channel));
+        let destination = (self.to.clone(), class);
+        if state.senders.0.get(&destination).is_none_or(|calls| calls.waitlist.is_first(ticket)) {
+            match state.node.send_reliable(now, self.to, self.channel, self.payload) {
+                Err(SendError::BuffersFull { .. }) => {}
+                sent => return Poll::Ready(sent),
             }
+        } else {
+            state.node.check_message(self.to, self.channel, self.payload)?;
+        }
+        let calls = state.senders.0.entry(destination).or_default();
+        calls.count += usize::from(ticket.is_none());
+        self.position = Some((class, calls.waitlist.insert(ticket, waker)));
+        Poll::Pending
+    }
+
+    /// Gives up this call's position, and lets the next call try. The caller must wake the driver, which watches that turn.
+    fn leave_waitlist(&mut self, state: &mut State, now: Instant) {
+        let Some((class, ticket)) = self.position.take() else { return };
+        let destination = (self.to.clone(), class);
+        let Some(calls) = state.senders.0.get_mut(&destination) else { return };
+        calls.waitlist.remove(ticket);
+        calls.waitlist.offer_turn(now);
+        calls.count -= 1;
+        if calls.count == 0 {
+            state.senders.0.remove(&destination);
+        }
+    }
+}
+
+impl Drop for SendCall<'_> {
+    fn drop(&mut self) {
+        if self.position.is_some() {
+            let shared = self.shared;
+            self.leave_waitlist(&mut shared.lock(), shared.now());
+            shared.called.notify_one();
         }
     }
 }

@@ -56,7 +56,6 @@ impl Drop for EndGuard {
         self.shared.lock().end();
         self.shared.changed.notify_waiters();
         self.shared.polled.notify_waiters();
-        self.shared.dequeued.notify_waiters();
     }
 }
 
@@ -237,13 +236,16 @@ impl DriverLoop<'_> {
         let now = shared.now();
         let recheck_at = self.are_messages_paused.then(|| now + PAUSE_INTERVAL);
         state.batch_bytes = 0;
-        let deadlines =
-            [node_wakes_at, state.machines.wake_at(), recheck_at, state.admit_broadcast(now)];
+        let has_new_room = state.receipts.settle(&state.node);
+        let deadlines = [
+            node_wakes_at,
+            state.machines.wake_at(),
+            recheck_at,
+            state.admit_broadcast(now),
+            state.senders.admit(now, has_new_room),
+        ];
         self.wake_at = deadlines.into_iter().flatten().chain(state.seeds.names.wake_at()).min();
         shared.polled.notify_waiters();
-        if state.receipts.settle(&state.node) {
-            shared.dequeued.notify_waiters();
-        }
         let version = state.node.members_version();
         if mem::replace(&mut self.members_version, version) != version {
             shared.changed.notify_waiters();

@@ -144,7 +144,7 @@ impl Cluster {
         }
         shared.call(|state, _| {
             state.is_leaving = true;
-            state.broadcasters.wake_all();
+            state.wake_broadcasters();
         });
         if shared.lock().node.live_members() == 1 {
             // The groups of a lone member would end at once. But its maps may have heard from a successor that is not

@@ -77,11 +77,12 @@
 //!
 //! - An [`Events`] holds at most 4096 unread events, or 64 MiB. Beyond that it drops the oldest events, and reports
 //!   their number in an [`EventKind::Resync`](rumormill::EventKind::Resync).
-//! - [`Cluster::broadcast`] waits while the member is [backlogged](rumormill::Node::is_backlogged). On the relay route,
+//! - [`Cluster::broadcast`] waits while its class is [backlogged](rumormill::Node::is_backlogged_for). On the relay route,
 //!   that is so once 64 KiB wait to be sent, and can be so while
 //!   [members do not answer](rumormill::Node::awaits_unreachable_members). On every route, the call also waits while
 //!   the queue of outgoing broadcasts is more than half full.
 //! - [`Cluster::send`] and [`Cluster::request`] wait while 8 MiB are queued for the recipient.
+//!   [`Cluster::set_bulk`] sets a channel apart, so that small messages and broadcasts do not wait behind its data.
 //! - A [`Requests`] holds at most 4096 unread requests, or 64 MiB. Answers that wait to be sent may use another 64 MiB.
 //! - A [`Map`] holds at most 64 MiB.
 //! - The member's [`Config`](rumormill::Config) limits all other queues.

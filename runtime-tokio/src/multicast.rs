@@ -140,7 +140,7 @@ fn handle_event(
 impl Group {
     /// Sends a message to all members of the group, including this member.
     ///
-    /// Waits while too many earlier messages are undelivered, or while the node's broadcasts are backlogged. `Ok` means
+    /// Waits while too many earlier messages are undelivered, or while the groups' broadcasts are backlogged. `Ok` means
     /// only that the message is queued. The message may still be lost if this member is partitioned for a long time, or
     /// if it crashes before [`flush`](Self::flush) has succeeded. [`Cluster::leave`] drains the queued messages.
     ///
@@ -155,7 +155,7 @@ impl Group {
                 return Some(Err(ParticipationError::Left.into()));
             }
             // A message that waits in the node's backlog would time out, and be retransmitted to every member.
-            if node.is_backlogged() {
+            if node.is_backlogged_for(rumormill::TrafficClass::Coordination) {
                 return None;
             }
             match multicast.multicast(now, message.clone()) {

@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use rumormill::{Channel, EventKind, MessageFailure, MessageId, Node, NodeName};
+use rumormill::{Channel, EventKind, MessageFailure, MessageId, Node, NodeName, TrafficClass};
 use tokio::sync::oneshot;
 
 type Outcome = Result<(), MessageFailure>;
+type ReceiptQueue = VecDeque<(MessageId, oneshot::Sender<Outcome>)>;
 
 /// Outcome of a message that [`Cluster::send`](crate::Cluster::send) has queued. Await it to learn whether the
 /// recipient has acknowledged the message. Dropping it does not cancel the message.
@@ -31,19 +32,19 @@ pub(crate) const fn is_internal_failure(fact: &EventKind) -> bool {
     matches!(fact, EventKind::MessageFailed { channel: Channel(0xfff0..=0xfff2), .. })
 }
 
-/// Receipts whose messages are pending, oldest first for each recipient.
+/// Receipts whose messages are pending, oldest first for each recipient and class. Only those complete in order.
 #[derive(Debug, Default)]
 pub(crate) struct Receipts {
-    pending: BTreeMap<NodeName, VecDeque<(MessageId, oneshot::Sender<Outcome>)>>,
+    pending: BTreeMap<(NodeName, TrafficClass), ReceiptQueue>,
     /// Number of acknowledged messages at the last [`settle`](Self::settle).
     acknowledged: u64,
     has_new_failure: bool,
 }
 
 impl Receipts {
-    pub(crate) fn add(&mut self, to: &NodeName, id: MessageId) -> Receipt {
+    pub(crate) fn add(&mut self, to: &NodeName, class: TrafficClass, id: MessageId) -> Receipt {
         let (sender, receiver) = oneshot::channel();
-        self.pending.entry(to.clone()).or_default().push_back((id, sender));
+        self.pending.entry((to.clone(), class)).or_default().push_back((id, sender));
         Receipt(receiver)
     }
 
@@ -51,8 +52,11 @@ impl Receipts {
     pub(crate) fn on_event(&mut self, fact: &EventKind) {
         let EventKind::MessageFailed { id: failed, to, reason, .. } = fact else { return };
         self.has_new_failure = true;
-        let Some(receipts) = self.pending.get_mut(to) else { return };
-        // Failures are reported in order, so the earlier messages were acknowledged.
+        let queues = self.pending.range_mut((to.clone(), TrafficClass::Ordinary)..);
+        let mut queues = queues.take_while(|((name, _), _)| name == to).map(|(_, queue)| queue);
+        let found = queues.find(|queue| queue.binary_search_by_key(failed, |&(id, _)| id).is_ok());
+        let Some(receipts) = found else { return };
+        // The failures of one class are reported in order, so its earlier messages were acknowledged.
         complete_oldest(receipts, &|id| {
             (id <= *failed).then_some(if id == *failed { Err(*reason) } else { Ok(()) })
         });
@@ -66,7 +70,7 @@ impl Receipts {
         if !std::mem::take(&mut self.has_new_failure) && !has_new_ack {
             return false;
         }
-        self.pending.retain(|to, receipts| {
+        self.pending.retain(|(to, _), receipts| {
             complete_oldest(receipts, &|id| (!node.is_message_pending(to, id)).then_some(Ok(())));
             !receipts.is_empty()
         });
@@ -81,10 +85,7 @@ impl Receipts {
 }
 
 /// Completes receipts from the oldest on, and stops at the first one for which `outcome_of` returns `None`.
-fn complete_oldest(
-    receipts: &mut VecDeque<(MessageId, oneshot::Sender<Outcome>)>,
-    outcome_of: &dyn Fn(MessageId) -> Option<Outcome>,
-) {
+fn complete_oldest(receipts: &mut ReceiptQueue, outcome_of: &dyn Fn(MessageId) -> Option<Outcome>) {
     while let Some(outcome) = receipts.front().and_then(|&(id, _)| outcome_of(id))
         && let Some((_, receipt)) = receipts.pop_front()
     {

@@ -12,11 +12,12 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
-use rumormill::{Instant, Node, StreamId};
+use rumormill::{Instant, Node, StreamId, TrafficClass};
 use rumormill_mio::{LookupJob, SendOutcome};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant as Clock;
 
+use crate::direct::Senders;
 use crate::environment::{spawn_lookup, start_host_clock};
 use crate::events::EventQueues;
 use crate::receipts::Receipts;
@@ -37,8 +38,6 @@ pub(crate) struct Shared {
     pub(crate) changed: Arc<Notify>,
     /// Notified when the driver has executed all of the node's output, or this member has ended.
     pub(crate) polled: Notify,
-    /// Notified when reliable messages have left the node's queues, or this member has ended.
-    pub(crate) dequeued: Notify,
     /// Number of datagrams that were dropped before they reached the network.
     pub(crate) datagrams_shed: AtomicU64,
     /// Number of datagrams that the system refused to send.
@@ -65,7 +64,8 @@ pub(crate) struct State {
     /// Size of the broadcasts that were started since the driver last drained the node's output.
     pub(crate) batch_bytes: usize,
     /// Calls of `broadcast` that wait for room in the node.
-    pub(crate) broadcasters: Waitlist,
+    pub(crate) broadcasters: BTreeMap<TrafficClass, Waitlist>,
+    pub(crate) senders: Senders,
     pub(crate) seeds: Seeds,
     /// Whether a leave has closed the broadcasts. The node learns of the leave only after the layers above it have drained.
     pub(crate) is_leaving: bool,
@@ -97,7 +97,8 @@ impl Shared {
             receipts: Receipts::default(),
             machines: Machines::default(),
             batch_bytes: 0,
-            broadcasters: Waitlist::default(),
+            broadcasters: BTreeMap::new(),
+            senders: Senders::default(),
             seeds: Seeds::default(),
             is_leaving: false,
         };
@@ -108,7 +109,6 @@ impl Shared {
             called,
             changed,
             polled: Notify::new(),
-            dequeued: Notify::new(),
             datagrams_shed: AtomicU64::new(0),
             datagrams_refused: AtomicU64::new(0),
             receive_buffer_bytes: AtomicU64::new(0),
@@ -186,7 +186,8 @@ impl State {
     /// Shuts down all subscriptions, receipts, requests, machines and streams, after the driver has exited.
     pub(crate) fn end(&mut self) {
         self.listeners.end();
-        self.broadcasters.wake_all();
+        self.wake_broadcasters();
+        self.senders.wake_all();
         self.receipts.end(&self.node);
         self.requests.end();
         self.machines.end();

@@ -54,6 +54,11 @@ impl Waitlist {
         self.waiting.remove(&ticket);
     }
 
+    /// Returns whether the first future has been offered a turn, and has not taken it yet.
+    pub(crate) const fn has_open_turn(&self) -> bool {
+        self.turn_expires_at.is_some()
+    }
+
     /// Offers a turn to the first future. Returns the time at which the caller must call again, if any future waits.
     pub(crate) fn offer_turn(&mut self, now: Instant) -> Option<Instant> {
         match self.turn_expires_at {

@@ -53,6 +53,7 @@ use crate::membership::Membership;
 use crate::membership::member::MemberId;
 use crate::streams::Streams;
 use crate::time::Instant;
+use crate::traffic::TrafficClass;
 pub(crate) use drain::DrainStatus;
 pub(crate) use gossip::NewRumor;
 use overlay::Overlay;
@@ -215,15 +216,19 @@ impl Broadcast {
     }
 
     /// Returns whether the application should pause broadcasting, because too much unsent data is queued.
-    pub(crate) fn is_backlogged(&self) -> bool {
-        self.window.is_full() || self.relay.as_ref().is_some_and(|route| route.is_backlogged())
+    pub(crate) fn is_backlogged(&self, class: TrafficClass) -> bool {
+        self.window.is_full() || self.relay.as_ref().is_some_and(|route| route.is_backlogged(class))
     }
 
     /// Returns whether even writers that have a repair of their own should pause.
-    pub(crate) fn is_congested(&self) -> bool {
+    pub(crate) fn is_congested(&self, class: TrafficClass) -> bool {
         self.relay
             .as_ref()
-            .is_some_and(|route| route.is_backlogged() && !route.awaits_unreachable())
+            .is_some_and(|route| route.is_backlogged(class) && !route.awaits_unreachable())
+    }
+
+    pub(crate) fn is_in_transit(&self, id: &RumorId) -> bool {
+        self.relay.as_ref().is_some_and(|route| route.is_in_transit(id))
     }
 
     /// Returns whether this node's relayed broadcasts reach none of the members that it lists.

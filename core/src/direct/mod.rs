@@ -1,7 +1,7 @@
 //! Reliable direct messages from one member to another (`docs/reference/protocol.md#direct-messages`).
 //!
-//! Messages are queued per recipient, and delivered in order and at most once. Each message is either acknowledged or
-//! reported as failed. The messages to one recipient are numbered within a *session*, which can outlive its TCP
+//! Messages are queued per recipient and class, and delivered in order and at most once. Each message is either
+//! acknowledged or reported as failed. The messages of one queue are numbered within a *session*, which can outlive its TCP
 //! connection (its *stream*).
 //!
 //! For example, A sends three messages to B:

@@ -26,6 +26,7 @@ use crate::membership::member::MemberId;
 use crate::membership::table::Record;
 use crate::streams::{Compression, Ending, Streams, type_of};
 use crate::time::Instant;
+use crate::traffic::TrafficClass;
 use crate::wire::encoded;
 use crate::wire::message::UserHeader;
 use crate::wire::session::{Batch, BatchAck, Hello, SessionId, Welcome};
@@ -97,6 +98,8 @@ impl Process {
 pub(super) struct Recipient {
     pub(super) member: MemberId,
     pub(super) queue: MessageQueue,
+    /// The class of all queued messages. It can change while the queue is empty.
+    pub(super) class: TrafficClass,
     process: Process,
     dialect: Dialect,
     session: SessionId,
@@ -122,6 +125,7 @@ impl Recipient {
         Self {
             member,
             queue: MessageQueue::new(record.name.clone()),
+            class: TrafficClass::default(),
             process,
             dialect: process.first_dialect(),
             session: SessionId::default(),

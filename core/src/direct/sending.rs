@@ -1,4 +1,7 @@
-//! The sending side of reliable direct messages: one queue per recipient, and the two limits that all recipients share.
+//! The sending side of reliable direct messages: the queues of all recipients, and the two limits that they share.
+//!
+//! **Classes.** A queue has its own session and stream, and holds messages of one [`TrafficClass`] at a time. Any class
+//! may take over an empty queue. A member thus gets a second stream only if two classes have messages for it at once.
 //!
 //! **Memory.** All queues together hold at most `stream_buffers_max` bytes. A long queue may grow only while the total
 //! is below three quarters of that limit. A few slow recipients therefore cannot block messages to the others.
@@ -6,6 +9,7 @@
 //! **Streams.** At most half of `streams_max` streams (TCP connections) go to recipients. Further recipients wait in
 //! FIFO order. A waiting recipient takes over an idle stream at once. A busy or unresponsive recipient must give up its
 //! stream after an eighth of the stream timeout. A recipient whose handshake was cut short gets more time next time.
+//! Bulk data gets no further stream while it has three quarters of them, so that other classes need not wait for a turn.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -28,22 +32,26 @@ use crate::membership::member::{MemberId, MemberState};
 use crate::membership::table::{Record, Table};
 use crate::streams::Streams;
 use crate::time::Instant;
+use crate::traffic::TrafficClass;
 use crate::wire::stream::{StreamError, StreamMessage};
 
-/// Size in bytes at which one recipient's queue is full, so that further messages to that recipient are rejected.
+/// Size in bytes at which the queues for one member are full together. Only a short queue then accepts further messages.
 const QUEUE_BYTES_MAX: usize = 8 << 20;
 
 /// Size in bytes at which a queue counts as long, and may use only three quarters of the shared memory limit.
 const LONG_QUEUE_BYTES: usize = 64 << 10;
 
+/// A member, and the number of one of its queues. A member has at most as many queues as there are classes.
+type QueueKey = (NodeName, usize);
+
 #[derive(Debug, Default)]
 pub(super) struct Recipients {
-    by_name: BTreeMap<NodeName, Recipient>,
-    by_stream: BTreeMap<StreamId, NodeName>,
+    by_key: BTreeMap<QueueKey, Recipient>,
+    by_stream: BTreeMap<StreamId, QueueKey>,
     /// Recipients that may have a batch to write, or may need a stream.
-    changed: BTreeSet<NodeName>,
+    changed: BTreeSet<QueueKey>,
     /// Recipients that wait for a stream, in FIFO order.
-    waiting: VecDeque<NodeName>,
+    waiting: VecDeque<QueueKey>,
     ledger: Ledger,
     next_id: u64,
     /// The version of the member table when `follow_members` last ran.
@@ -61,9 +69,12 @@ impl Recipients {
         channel: Channel,
         payload: &[u8],
     ) -> Result<MessageId, SendError> {
-        let (queued, all) = (self.queued_bytes(&record.name), cx.params.stream_buffers_max);
-        let shared_max = if queued >= LONG_QUEUE_BYTES { all - all / 4 } else { all };
-        let exceeded = if queued >= QUEUE_BYTES_MAX {
+        let class = cx.class_of(channel);
+        let key = (record.name.clone(), self.choose_queue(&record.name, class));
+        let is_long = self.bytes_in(&key) >= LONG_QUEUE_BYTES;
+        let all = cx.params.stream_buffers_max;
+        let shared_max = if is_long { all - all / 4 } else { all };
+        let exceeded = if is_long && self.queued_bytes(&record.name) >= QUEUE_BYTES_MAX {
             Some(QUEUE_BYTES_MAX)
         } else {
             (self.ledger.bytes + payload.len() + MESSAGE_OVERHEAD > shared_max)
@@ -76,23 +87,46 @@ impl Recipients {
         let id = MessageId(self.next_id);
         self.next_id += 1;
         cx.stats.messages_sent += 1;
-        let recipient = self.by_name.entry(record.name.clone());
+        let recipient = self.by_key.entry(key.clone());
         let recipient = recipient.or_insert_with(|| Recipient::new(cx.now, member, record));
         // The member's id changes if the table has removed the name and added it again since the last flush.
         recipient.member = member;
+        recipient.class = class;
         let payload = Bytes::copy_from_slice(payload);
         let message = QueuedMessage { id, channel, payload, queued_at: cx.now };
         recipient.queue.push(&mut self.ledger, message);
-        self.changed.insert(record.name.clone());
+        self.changed.insert(key);
         Ok(id)
     }
 
+    /// Iterates over the queues for a member, each with its number.
+    fn queues_for(&self, to: &NodeName) -> impl Iterator<Item = (usize, &Recipient)> + Clone {
+        let queues = self.by_key.range((to.clone(), 0)..(to.clone(), TrafficClass::COUNT));
+        queues.map(|(&(_, number), recipient)| (number, recipient))
+    }
+
+    /// Returns the number of the queue for a message. A class changes its queue only when all of its earlier messages have
+    /// their outcome, so it keeps its order.
+    fn choose_queue(&self, to: &NodeName, class: TrafficClass) -> usize {
+        let queues = self.queues_for(to);
+        let usable = queues.clone().filter(|(_, it)| it.class == class || it.queue.is_empty());
+        // Among empty queues, the first one with a stream wins, so that the other streams time out.
+        let best = usable.min_by_key(|(_, it)| (it.queue.is_empty(), it.stream().is_none()));
+        let unused =
+            || (0..TrafficClass::COUNT).find(|&new| queues.clone().all(|(it, _)| it != new));
+        best.map(|(number, _)| number).or_else(unused).unwrap_or_default()
+    }
+
+    fn bytes_in(&self, key: &QueueKey) -> usize {
+        self.by_key.get(key).map_or(0, |recipient| recipient.queue.bytes())
+    }
+
     pub(super) fn queued_bytes(&self, to: &NodeName) -> usize {
-        self.by_name.get(to).map_or(0, |recipient| recipient.queue.bytes())
+        self.queues_for(to).map(|(_, recipient)| recipient.queue.bytes()).sum()
     }
 
     pub(super) fn is_pending(&self, to: &NodeName, id: MessageId) -> bool {
-        self.by_name.get(to).is_some_and(|recipient| recipient.queue.contains(id))
+        self.queues_for(to).any(|(_, recipient)| recipient.queue.contains(id))
             || self.ledger.failures.contains_key(&id)
     }
 
@@ -104,12 +138,12 @@ impl Recipients {
         let is_behind = |it: &&Recipient| {
             it.queue.iter_drained(cx).next().is_some_and(|oldest| oldest.id < end)
         };
-        self.by_name.values().filter(is_behind).map(|recipient| recipient.progress_at).max()
+        self.by_key.values().filter(is_behind).map(|recipient| recipient.progress_at).max()
     }
 
     /// Iterates over the queued messages for which a leave waits.
     pub(super) fn iter_drained(&self, cx: &Context) -> impl Iterator<Item = &QueuedMessage> {
-        self.by_name.values().flat_map(|recipient| recipient.queue.iter_drained(cx))
+        self.by_key.values().flat_map(|recipient| recipient.queue.iter_drained(cx))
     }
 
     pub(super) const fn has_messages(&self) -> bool {
@@ -125,20 +159,20 @@ impl Recipients {
     }
 
     /// Applies `change` to a recipient, updates the index `by_stream`, and marks the recipient for the next flush.
-    fn update(&mut self, name: &NodeName, change: &mut dyn FnMut(&mut Recipient, &mut Ledger)) {
-        let Some(recipient) = self.by_name.get_mut(name) else { return };
+    fn update(&mut self, key: &QueueKey, change: &mut dyn FnMut(&mut Recipient, &mut Ledger)) {
+        let Some(recipient) = self.by_key.get_mut(key) else { return };
         let before = recipient.stream();
         change(recipient, &mut self.ledger);
         if recipient.stream() != before {
             before.map(|stream| self.by_stream.remove(&stream));
-            self.by_stream.extend(recipient.stream().map(|stream| (stream, name.clone())));
+            self.by_stream.extend(recipient.stream().map(|stream| (stream, key.clone())));
         }
-        self.changed.insert(name.clone());
+        self.changed.insert(key.clone());
     }
 
     fn update_at(&mut self, id: StreamId, change: &mut dyn FnMut(&mut Recipient, &mut Ledger)) {
-        if let Some(name) = self.by_stream.get(&id).cloned() {
-            self.update(&name, change);
+        if let Some(key) = self.by_stream.get(&id).cloned() {
+            self.update(&key, change);
         }
     }
 
@@ -215,8 +249,8 @@ impl Recipients {
                 Some(MemberState::Dead) | None => Some(MessageFailure::RecipientFailed),
             }
         });
-        for name in self.by_name.keys().cloned().collect::<Vec<_>>() {
-            self.update(&name, &mut |recipient, _| {
+        for key in self.by_key.keys().cloned().collect::<Vec<_>>() {
+            self.update(&key, &mut |recipient, _| {
                 if let Some(record) = table.get(recipient.member) {
                     recipient.follow_record(cx, streams, record);
                 }
@@ -246,7 +280,7 @@ impl Recipients {
                 },
             )
         };
-        let stalled = self.by_name.values().filter(has_new_path).filter_map(Recipient::stream);
+        let stalled = self.by_key.values().filter(has_new_path).filter_map(Recipient::stream);
         for stream in stalled.collect::<Vec<_>>() {
             self.update_at(stream, &mut |recipient, _| recipient.close_stream(cx, streams));
         }
@@ -259,10 +293,9 @@ impl Recipients {
         streams: &mut Streams,
         reason_for: impl Fn(&Recipient) -> Option<MessageFailure>,
     ) {
-        let ended =
-            self.by_name.iter().filter_map(|(name, it)| Some((name.clone(), reason_for(it)?)));
-        for (name, reason) in ended.collect::<Vec<_>>() {
-            self.remove(cx, streams, &name, reason);
+        let ended = self.by_key.iter().filter_map(|(key, it)| Some((key.clone(), reason_for(it)?)));
+        for (key, reason) in ended.collect::<Vec<_>>() {
+            self.remove(cx, streams, &key, reason);
         }
     }
 
@@ -270,26 +303,39 @@ impl Recipients {
         &mut self,
         cx: &mut Context,
         streams: &mut Streams,
-        name: &NodeName,
+        key: &QueueKey,
         reason: MessageFailure,
     ) {
-        self.update(name, &mut |recipient, ledger| {
+        self.update(key, &mut |recipient, ledger| {
             recipient.close_stream(cx, streams);
             recipient.queue.fail_while(cx, ledger, reason, &|_| true);
         });
-        self.by_name.remove(name);
-        self.waiting.retain(|waiting| waiting != name);
+        self.by_key.remove(key);
+        self.waiting.retain(|waiting| waiting != key);
     }
 
     pub(super) fn write_batches(&mut self, cx: &mut Context, streams: &mut Streams) {
-        while let Some(name) = self.changed.first().cloned() {
-            self.update(&name, &mut |recipient, ledger| recipient.write_batch(cx, streams, ledger));
-            self.changed.remove(&name);
-            let needs_stream = self.by_name.get(&name).is_some_and(Recipient::needs_stream);
-            if needs_stream && !self.waiting.contains(&name) {
-                self.waiting.push_back(name);
+        while let Some(key) = self.changed.first().cloned() {
+            self.update(&key, &mut |recipient, ledger| recipient.write_batch(cx, streams, ledger));
+            self.changed.remove(&key);
+            let needs_stream = self.by_key.get(&key).is_some_and(Recipient::needs_stream);
+            if needs_stream && !self.waiting.contains(&key) {
+                self.waiting.push_back(key);
             }
         }
+    }
+
+    /// Returns the index of the first waiting recipient whose class may have another stream.
+    fn find_next_to_dial(&self, cx: &Context) -> Option<usize> {
+        let has_bulk = |key: &QueueKey| {
+            self.by_key
+                .get(key)
+                .is_some_and(|it| it.class == TrafficClass::Bulk && !it.queue.is_empty())
+        };
+        let share = cx.params.streams_max / 2;
+        let is_first_allowed = !has_bulk(self.waiting.front()?)
+            || self.by_stream.values().filter(|key| has_bulk(key)).count() < share - share / 4;
+        self.waiting.iter().position(|key| is_first_allowed || !has_bulk(key))
     }
 
     /// Dials waiting recipients for as long as streams are available.
@@ -300,8 +346,9 @@ impl Recipients {
         sessions: &mut Sessions,
     ) {
         let mut has_dialled = false;
-        while let Some(name) = self.waiting.front().cloned() {
-            if self.by_name.get(&name).is_some_and(Recipient::needs_stream) {
+        while let Some(index) = self.find_next_to_dial(cx) {
+            let key = self.waiting[index].clone();
+            if self.by_key.get(&key).is_some_and(Recipient::needs_stream) {
                 let has_share = self.by_stream.len() < cx.params.streams_max / 2;
                 let has_room = has_share && !streams.is_full(cx)
                     || self.close_idle_stream(cx, streams)
@@ -309,14 +356,14 @@ impl Recipients {
                 if !has_room {
                     break;
                 }
-                self.update(&name, &mut |recipient, _| recipient.dial(cx, streams));
+                self.update(&key, &mut |recipient, _| recipient.dial(cx, streams));
                 has_dialled = true;
             }
-            self.waiting.pop_front();
+            self.waiting.remove(index);
         }
         if has_dialled {
-            for name in &self.waiting {
-                if let Some(recipient) = self.by_name.get_mut(name) {
+            for key in &self.waiting {
+                if let Some(recipient) = self.by_key.get_mut(key) {
                     recipient.on_moved_up(cx.now);
                 }
             }
@@ -325,7 +372,7 @@ impl Recipients {
 
     /// Closes the oldest stream whose recipient has no queued messages. Returns `false` if there is no such stream.
     pub(super) fn close_idle_stream(&mut self, cx: &mut Context, streams: &mut Streams) -> bool {
-        let idle = self.by_stream.iter().find(|(_, name)| self.queued_bytes(name) == 0);
+        let idle = self.by_stream.iter().find(|(_, key)| self.bytes_in(key) == 0);
         let Some((&id, _)) = idle else { return false };
         self.update_at(id, &mut |recipient, _| recipient.close_stream(cx, streams));
         true
@@ -335,7 +382,7 @@ impl Recipients {
 
     pub(super) fn deadline(&self, cx: &Context) -> Option<Instant> {
         let is_contended = !self.waiting.is_empty();
-        Instant::first(self.by_name.values().map(|recipient| recipient.deadline(cx, is_contended)))
+        Instant::first(self.by_key.values().map(|recipient| recipient.deadline(cx, is_contended)))
     }
 
     /// Applies all timeouts. Returns the addresses of the recipients whose messages have timed out.
@@ -347,28 +394,28 @@ impl Recipients {
         let (is_contended, mut silent) = (!self.waiting.is_empty(), Vec::new());
         let is_due = |it: &&Recipient| it.deadline(cx, is_contended).is_some_and(|at| at <= cx.now);
         let due: Vec<_> =
-            self.by_name.values().filter(is_due).map(|it| it.queue.to.clone()).collect();
-        for name in due {
-            self.update(&name, &mut |recipient, ledger| {
+            self.by_key.iter().filter(|(_, it)| is_due(it)).map(|(key, _)| key.clone()).collect();
+        for key in due {
+            self.update(&key, &mut |recipient, ledger| {
                 if recipient.run_timers(cx, streams, ledger, is_contended) {
                     silent.push(recipient.addr());
                 }
             });
-            if self.by_name.get(&name).is_some_and(|recipient| recipient.is_forgettable(cx)) {
-                self.remove(cx, streams, &name, MessageFailure::TimedOut);
+            if self.by_key.get(&key).is_some_and(|recipient| recipient.is_forgettable(cx)) {
+                self.remove(cx, streams, &key, MessageFailure::TimedOut);
             }
         }
         silent
     }
 
     pub(super) fn postpone(&mut self, by: Duration) {
-        self.by_name.values_mut().for_each(|recipient| recipient.postpone(by));
+        self.by_key.values_mut().for_each(|recipient| recipient.postpone(by));
     }
 
     pub(super) fn check(&self, streams: &Streams) {
-        self.by_name.values().for_each(|recipient| recipient.queue.check());
-        self.ledger.check(self.by_name.values().map(|recipient| recipient.queue.bytes()).sum());
-        let open = self.by_name.values().filter_map(Recipient::stream);
+        self.by_key.values().for_each(|recipient| recipient.queue.check());
+        self.ledger.check(self.by_key.values().map(|recipient| recipient.queue.bytes()).sum());
+        let open = self.by_key.values().filter_map(Recipient::stream);
         assert_eq!(open.count(), self.by_stream.len(), "the streams of recipients are indexed");
         assert!(self.by_stream.keys().all(|&id| streams.is_duplex(id)), "their streams are open");
     }

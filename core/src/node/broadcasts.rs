@@ -5,6 +5,7 @@ use crate::broadcast::rumor::RumorId;
 use crate::errors::BroadcastError;
 use crate::identity::{Channel, NodeName};
 use crate::time::Instant;
+use crate::traffic::TrafficClass;
 
 /// # Broadcasts
 impl Node {
@@ -116,6 +117,20 @@ impl Node {
 
 /// # Backpressure
 impl Node {
+    /// Assigns a channel to a class, for example to set its [bulk data](TrafficClass::Bulk) apart.
+    ///
+    /// Call this before you send on the channel, because later payloads could overtake those that are already queued. The
+    /// call has no effect on the [reserved channels](Channel).
+    pub fn set_traffic_class(&mut self, channel: Channel, class: TrafficClass) {
+        self.cx.traffic_classes.insert(channel, class);
+    }
+
+    /// Returns the class in which this node sends the payloads of a channel.
+    #[must_use]
+    pub fn traffic_class(&self, channel: Channel) -> TrafficClass {
+        self.cx.class_of(channel)
+    }
+
     /// Returns whether this node is broadcasting faster than the cluster can receive. If so, wait before you call
     /// [`broadcast`](Self::broadcast) again.
     ///
@@ -134,7 +149,14 @@ impl Node {
     #[must_use]
     #[doc(alias("backpressure"))]
     pub fn is_backlogged(&self) -> bool {
-        self.broadcast.is_backlogged()
+        TrafficClass::ALL.into_iter().any(|class| self.is_backlogged_for(class))
+    }
+
+    /// Returns whether the writers of one class should wait. [`is_backlogged`](Self::is_backlogged) is true if those of any
+    /// class should, so a program that has set bulk data apart must ask this method instead.
+    #[must_use]
+    pub fn is_backlogged_for(&self, class: TrafficClass) -> bool {
+        self.broadcast.is_backlogged(class)
     }
 
     /// Returns whether this node is [backlogged](Self::is_backlogged) because the network itself is the limit.
@@ -144,7 +166,21 @@ impl Node {
     /// answer. Only the relay route detects congestion.
     #[must_use]
     pub fn is_congested(&self) -> bool {
-        self.broadcast.is_congested()
+        TrafficClass::ALL.into_iter().any(|class| self.is_congested_for(class))
+    }
+
+    /// Like [`is_congested`](Self::is_congested), for the writers of one class.
+    #[must_use]
+    pub fn is_congested_for(&self, class: TrafficClass) -> bool {
+        self.broadcast.is_congested(class)
+    }
+
+    /// Returns whether the relay route is still delivering a broadcast of this node, so that a layer with a repair of its own
+    /// need not repeat the payload yet. The result is `false` on other routes, and while this node is cut off.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn is_in_transit(&self, id: &RumorId) -> bool {
+        self.broadcast.is_in_transit(id)
     }
 
     /// Returns whether this node is [backlogged](Self::is_backlogged) because members do not answer.

@@ -5,11 +5,15 @@
 
 use super::Node;
 use super::user_messages::find_recipient;
+use crate::context::Context;
 use crate::delivery::MessageId;
 use crate::direct::Direct;
 use crate::errors::SendError;
 use crate::event::{Event, StreamFailure};
 use crate::identity::{Channel, NodeName};
+use crate::membership::Membership;
+use crate::membership::member::MemberId;
+use crate::membership::table::Record;
 use crate::streams::{FailedStream, Role, user_message_max};
 use crate::time::Instant;
 
@@ -39,7 +43,8 @@ impl Node {
     /// Queues a reliable message for one member, like [`send`](Self::send) with
     /// [`Delivery::Reliable`](crate::Delivery::Reliable), and returns its id.
     ///
-    /// The messages for one member share a stream. They arrive in order and at most once, even if the stream breaks and
+    /// The messages of one [class](crate::TrafficClass) for one member share a stream, and by default all channels of the
+    /// application have the same class. These messages arrive in order and at most once, even if the stream breaks and
     /// is reopened. The recipient gets an [`EventKind::Message`](crate::EventKind::Message) with this node's name, and
     /// acknowledges the message when its runtime has polled that event.
     ///
@@ -77,7 +82,8 @@ impl Node {
     ///
     /// Returns a [`SendError`] if the message was not queued. [`SendError::BuffersFull`] means that 8 MiB are queued
     /// for this member, or [`stream_buffers_max`](crate::Config::stream_buffers_max) for all members together. Try
-    /// again after earlier messages have been acknowledged. Each message counts as its payload plus 128 bytes.
+    /// again after earlier messages have been acknowledged. Each message counts as its payload plus 128 bytes. A class
+    /// with less than 64 KiB queued for the member is exempt from the first limit.
     pub fn send_reliable(
         &mut self,
         now: Instant,
@@ -89,11 +95,26 @@ impl Node {
         self.enqueue_message(to, channel, payload)
     }
 
+    /// Checks a reliable message without queueing it, so that a runtime need not let an invalid call wait for its turn.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`send_reliable`](Self::send_reliable), except for [`SendError::BuffersFull`].
+    #[doc(hidden)]
+    pub fn check_message(
+        &self,
+        to: &NodeName,
+        channel: Channel,
+        payload: &[u8],
+    ) -> Result<(), SendError> {
+        admit_message(&self.cx, &self.membership, to, channel, payload).map(drop)
+    }
+
     /// Returns whether a message to `to` is still waiting for its outcome.
     ///
     /// Once this returns `false`, the message was acknowledged, unless you have already polled an
-    /// [`EventKind::MessageFailed`](crate::EventKind::MessageFailed) for it. The messages to one member complete in
-    /// order, so a runtime only needs to check the oldest one.
+    /// [`EventKind::MessageFailed`](crate::EventKind::MessageFailed) for it. The messages of one
+    /// [class](Self::traffic_class) to one member complete in order, so a runtime only needs to check the oldest of each.
     #[must_use]
     pub fn is_message_pending(&self, to: &NodeName, id: MessageId) -> bool {
         self.direct.is_pending(to, id)
@@ -121,20 +142,7 @@ impl Node {
         channel: Channel,
         payload: &[u8],
     ) -> Result<MessageId, SendError> {
-        // Reject messages once the deadline for leaving has passed. Otherwise an application that resends every failed
-        // message would keep the node from ever leaving.
-        let leaving = self.membership.leaving();
-        if leaving.is_done() || leaving.deadline().is_some_and(|at| at <= self.cx.now) {
-            return Err(SendError::Left);
-        }
-        let (id, record) = find_recipient(&self.membership, to, channel)?;
-        let max = match record.takes_envelopes() {
-            true => Direct::payload_max(&self.cx),
-            false => user_message_max(&self.cx),
-        };
-        if payload.len() > max {
-            return Err(SendError::TooLarge { len: payload.len(), max });
-        }
+        let (id, record) = admit_message(&self.cx, &self.membership, to, channel, payload)?;
         self.direct.enqueue(&mut self.cx, (id, record), channel, payload)
     }
 
@@ -157,4 +165,29 @@ impl Node {
             self.membership.on_stream_failed(&mut self.cx, &mut self.streams, failed);
         }
     }
+}
+
+/// Returns the recipient of a reliable message, unless the message must be rejected however empty the queues are.
+fn admit_message<'a>(
+    cx: &Context,
+    membership: &'a Membership,
+    to: &NodeName,
+    channel: Channel,
+    payload: &[u8],
+) -> Result<(MemberId, &'a Record), SendError> {
+    // Reject messages once the deadline for leaving has passed. Otherwise an application that resends every failed
+    // message would keep the node from ever leaving.
+    let leaving = membership.leaving();
+    if leaving.is_done() || leaving.deadline().is_some_and(|at| at <= cx.now) {
+        return Err(SendError::Left);
+    }
+    let (id, record) = find_recipient(membership, to, channel)?;
+    let max = match record.takes_envelopes() {
+        true => Direct::payload_max(cx),
+        false => user_message_max(cx),
+    };
+    if payload.len() > max {
+        return Err(SendError::TooLarge { len: payload.len(), max });
+    }
+    Ok((id, record))
 }

@@ -164,7 +164,7 @@ impl Node {
     ///
     /// They are still sent for as long as the node runs, but they neither delay the leave nor count as
     /// [`abandoned`](Self::abandoned). This suits a layer that judges its own losses, such as a store whose heir has
-    /// confirmed all keys. All channels share their queues, so the leave still waits for exempt data that is queued
+    /// confirmed all keys. Channels can share a queue, so the leave still waits for exempt data that is queued
     /// ahead of other data.
     #[doc(hidden)]
     pub fn exempt_from_drain(&mut self, channel: Channel) {

@@ -79,9 +79,26 @@ def measure_lines(bench: Bench) -> list[str]:
     return [format_table(["Case", *LIBRARIES.values()], rows)]
 
 
+def format_mixed(result: dict[str, Any]) -> list[str]:
+    delays = [
+        " / ".join("not all arrive" if math.isinf(delay) else format_number(delay) for delay in result[kind])
+        for kind in ("write_ms", "request_ms")
+    ]
+    missing = f" ({result['bulk_missing']} missing)" if result["bulk_missing"] else ""
+    return [f"{result['bulk']} at {result['mbit']:g} Mbit/s", *delays, format_number(result["bulk_mbit"], 1) + missing]
+
+
+def measure_mixed(bench: Bench) -> list[str]:
+    drivers: list[str | Path] = ["--bin", bench.drivers] if bench.drivers else []
+    output = bench.run(ROOT / "lab/networks/mixed.py", *drivers)
+    rows = [format_mixed(json.loads(line)) for line in output.splitlines() if line.startswith("{")]
+    return [format_table(["Bulk data", "Write: median / p99, ms", "Request: median / p99, ms", "Bulk: Mbit/s"], rows)]
+
+
 NEEDS = [ROOT_USER, IP, GO, require_program("cc", "gcc")]
 SECTIONS = [
     Section("networks", measure_ordinary, minutes=4, builds="lab/networks", needs=NEEDS),
     Section("shared-lines", measure_lines, minutes=10, builds="lab/networks", needs=NEEDS),
+    Section("mixed-traffic", measure_mixed, minutes=2, builds="lab/networks", needs=NEEDS),
     Section("harder-networks", measure_harder, minutes=4, builds="lab/networks", needs=NEEDS),
 ]

@@ -29,6 +29,20 @@ def run_scenario(name: str, library: str, directory: Path, *, prints_counters: b
                 cluster.print_counters(phase)
 
 
+def join_members(network: Network, drivers: list[Path]) -> list[Process]:
+    """Starts one of these drivers on each host, and returns the members when they have settled."""
+    members = [host.start(drivers[index], str(index), str(len(drivers))) for index, host in enumerate(network.hosts)]
+    for member in members:
+        member.expect_line("ready")
+    for member in members:
+        member.write_line("join")
+        time.sleep(0.1)
+    for member in members:
+        member.expect_line("joined")
+    time.sleep(network.topology.settle_s)
+    return members
+
+
 class Cluster:
     """Members of one library that have joined each other, with one member on each host."""
 
@@ -36,16 +50,7 @@ class Cluster:
         self._network, self._scenario, self._library = network, scenario, library
         self._upload_receiver: Process | None = None
         self._phases = 0
-        driver, count = locate_driver(directory, library), len(network.hosts)
-        self._members = [host.start(driver, str(index), str(count)) for index, host in enumerate(network.hosts)]
-        for member in self._members:
-            member.expect_line("ready")
-        for member in self._members:
-            member.write_line("join")
-            time.sleep(0.1)
-        for member in self._members:
-            member.expect_line("joined")
-        time.sleep(network.topology.settle_s)
+        self._members = join_members(network, [locate_driver(directory, library)] * len(network.hosts))
 
     def start_upload(self) -> None:
         hosts = self._network.hosts

@@ -8,6 +8,7 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
+use core::time::Duration;
 
 use bytes::Bytes;
 use rumormill::{
@@ -23,6 +24,21 @@ use crate::multicast::{Multicast, Settings};
 const VERSION: u8 = 1;
 /// Maximum length of a group's name, in bytes.
 pub const GROUP_LEN_MAX: usize = 64;
+
+/// Bytes of a broadcast for which its repetition may be put off by `TRANSIT_STEP`, while gossip is still delivering it.
+///
+/// The wait thus grows with the cost of a needless copy. A shorter broadcast is repeated on time, which also lets it pass
+/// the large message of another group.
+const TRANSIT_STEP_LEN: usize = 4 << 10;
+const TRANSIT_STEP: Duration = Duration::from_millis(250);
+
+/// A long broadcast of the machine that gossip may still be delivering.
+struct Transit {
+    id: RumorId,
+    /// The machine's number for the broadcast.
+    number: u64,
+    ends_by: Instant,
+}
 
 /// Predicate that decides whether a member of the cluster belongs to the group.
 pub type Belongs = Box<dyn Fn(&Member<'_>) -> bool + Send>;
@@ -55,6 +71,7 @@ pub struct MachineDriver<M> {
     dead: BTreeSet<NodeName>,
     /// For each member, the ids and hashes of the long frames that may still be in the node's queue, oldest first.
     queued: BTreeMap<Peer, VecDeque<(MessageId, ShortId)>>,
+    transits: Vec<Transit>,
     /// Whether the node's members have changed since the last update of the machine.
     is_stale: bool,
     wake_at: Option<Instant>,
@@ -156,6 +173,7 @@ impl<M: Machine> MachineDriver<M> {
             members: BTreeSet::new(),
             dead: BTreeSet::new(),
             queued: BTreeMap::new(),
+            transits: Vec::new(),
             is_stale: true,
             wake_at: None,
             malformed: 0,
@@ -253,6 +271,11 @@ impl<M: Machine> MachineDriver<M> {
             self.try_fall_back(node, now);
             self.update_members(node, now);
         }
+        self.transits.retain(|transit| {
+            let is_in_transit = now < transit.ends_by && node.is_in_transit(&transit.id);
+            self.machine.handle_transit(now, transit.number, is_in_transit);
+            is_in_transit
+        });
         if self.wake_at.is_some_and(|at| at <= now) {
             self.wake_at = None;
             self.machine.handle_tick(now);
@@ -261,7 +284,7 @@ impl<M: Machine> MachineDriver<M> {
             match self.machine.poll_output() {
                 Output::Broadcast(_) if self.is_provisional => {}
                 Output::Send(to, body) => self.send(node, now, &to, &self.frame(&body)),
-                Output::Broadcast(body) => self.broadcast(node, now, &self.frame(&body)),
+                Output::Broadcast(body) => self.broadcast(node, now, &body),
                 Output::Event(event) => return Some(event),
                 Output::Timer(_) if self.try_fall_back(node, now) => self.update_members(node, now),
                 Output::Timer(at) => {
@@ -379,14 +402,24 @@ impl<M: Machine> MachineDriver<M> {
         }
     }
 
-    fn broadcast(&mut self, node: &mut Node, now: Instant, frame: &[u8]) {
-        if matches!(node.broadcast(now, self.channel, frame), Err(BroadcastError::TooLarge { .. }))
-        {
-            let others: Vec<_> =
-                self.members.iter().filter(|&to| *to != self.own).cloned().collect();
-            for to in &others {
-                self.send(node, now, to, frame);
+    fn broadcast(&mut self, node: &mut Node, now: Instant, body: &Bytes) {
+        let frame = self.frame(body);
+        let steps = u32::try_from(frame.len() / TRANSIT_STEP_LEN).unwrap_or(u32::MAX);
+        match node.broadcast(now, self.channel, &frame) {
+            Ok(id) if steps > 0 && node.is_in_transit(&id) => {
+                if let Some(number) = self.machine.identify_broadcast(body) {
+                    self.machine.handle_transit(now, number, true);
+                    self.transits.push(Transit { id, number, ends_by: now + TRANSIT_STEP * steps });
+                }
             }
+            Err(BroadcastError::TooLarge { .. }) => {
+                let others: Vec<_> =
+                    self.members.iter().filter(|&to| *to != self.own).cloned().collect();
+                for to in &others {
+                    self.send(node, now, to, &frame);
+                }
+            }
+            _ => {}
         }
     }
 }

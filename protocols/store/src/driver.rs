@@ -134,7 +134,7 @@ impl ReplicaDriver {
         } else if node.is_cut_off() || node.awaits_unreachable_members() {
             // The members fetch these writes when they return.
             self.skip_broadcasts(replica);
-        } else if !node.is_congested() {
+        } else if !node.is_congested_for(node.traffic_class(self.channel)) {
             self.rounds_spent_until = self.rounds_spent_until.max(now) + ROUND_INTERVAL;
             payloads = self.encode_round(replica, node, admit_large);
         }

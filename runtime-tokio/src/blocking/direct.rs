@@ -8,6 +8,11 @@ use super::{Blocking, Cluster};
 pub type Receipt = Blocking<crate::Receipt>;
 
 impl Cluster {
+    /// Sets a channel apart as bulk data; see [`rumormill_tokio::Cluster`](crate::Cluster::set_bulk).
+    pub fn set_bulk(&self, channel: Channel) {
+        self.inner.set_bulk(channel);
+    }
+
     /// Sends a message to one member, in order and at most once; see
     /// [`rumormill_tokio::Cluster`](crate::Cluster::send). Returns when the message is queued, and blocks while the
     /// queue for the recipient is full.

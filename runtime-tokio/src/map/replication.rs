@@ -308,7 +308,7 @@ impl Replication {
         let left_ms = store.next_expiry_ms().map(|at| at.saturating_sub(store.clock_ms()));
         self.expiry_at = left_ms.map(|ms| time.now + Duration::from_millis(ms).min(TTL_MAX));
         // Writes are held back while the node is backlogged, so we need another turn afterwards.
-        self.has_input = node.is_backlogged();
+        self.has_input = node.is_backlogged_for(node.traffic_class(CHANNEL));
         self.log_overflow();
         if let Some(keys) = self.replica.take_repairs() {
             tracing::warn!(

@@ -70,7 +70,8 @@ impl Cluster {
     ///
     /// The recipient's application gets each request at most once. Requests from one member arrive in the order in
     /// which they were sent, and any number of them may be in flight. Requests share a connection and a queue with
-    /// [`send`](Self::send), so they wait while that queue is full. `timeout` includes this wait.
+    /// [`send`](Self::send), so they wait while that queue is full. `timeout` includes this wait. To let requests
+    /// pass large messages, [set those apart](Self::set_bulk).
     ///
     /// A request is never retried automatically. Before you retry a request that is not idempotent, check
     /// [`RequestError::may_have_run`]. Dropping the future discards the answer, but does not cancel the request.

@@ -16,7 +16,7 @@ use std::{fmt, io};
 
 use rumormill::wire::META_LEN_MAX;
 use rumormill::wire::tags::Advert;
-use rumormill::{BootEpoch, Channel, Event, Instant, Member, MetaError, Node, Tags};
+use rumormill::{BootEpoch, Channel, Event, Instant, Member, MetaError, Node, Tags, TrafficClass};
 use rumormill_group::driver::GROUP_LEN_MAX;
 use rumormill_group::election::{Election, Leadership};
 use rumormill_group::multicast::{LeaveStatus, Multicast, Settings};
@@ -232,12 +232,28 @@ pub(crate) struct Machines {
     has_input: bool,
     /// Whether the node's broadcasts were backlogged when we last checked. The machines get a turn when the backlog
     /// clears, because their senders wait for that.
-    was_backlogged: bool,
+    backlogs: Backlogs,
 }
 
 impl fmt::Debug for Machines {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Machines").field("left", &self.left).finish_non_exhaustive()
+    }
+}
+
+/// Which kinds of machine have to hold their broadcasts back.
+#[derive(Clone, Copy, Debug, Default)]
+struct Backlogs {
+    maps: bool,
+    groups: bool,
+}
+
+impl Backlogs {
+    fn of(node: &Node) -> Self {
+        Self {
+            maps: node.is_backlogged_for(TrafficClass::Writes),
+            groups: node.is_backlogged_for(TrafficClass::Coordination),
+        }
     }
 }
 
@@ -293,8 +309,9 @@ impl Machines {
         self.leave_groups(now);
         let is_due = self.wake_at().is_some_and(|at| at <= now);
         let is_dropped = self.all.iter().any(|(_, work)| work.strong_count() == 0);
-        let was_backlogged = core::mem::replace(&mut self.was_backlogged, node.is_backlogged());
-        let is_cleared = was_backlogged && !self.was_backlogged;
+        let before = core::mem::replace(&mut self.backlogs, Backlogs::of(node));
+        let is_cleared =
+            before.maps && !self.backlogs.maps || before.groups && !self.backlogs.groups;
         if !core::mem::take(&mut self.has_input) && !is_due && !is_dropped && !is_cleared {
             return false;
         }
@@ -303,7 +320,7 @@ impl Machines {
         self.follow_epochs();
         self.remove_dropped_groups();
         self.refresh_tags(node, now);
-        self.was_backlogged = node.is_backlogged();
+        self.backlogs = Backlogs::of(node);
         true
     }
 
@@ -613,7 +630,7 @@ impl<M: Machine + Send + 'static, T: Send + 'static> MachineHandle<M, T> {
             }
             let done = call(&mut running.driver.machine, &state.node, self.shared.now());
             if done.is_none() {
-                state.machines.was_backlogged |= state.node.is_backlogged();
+                state.machines.backlogs.groups |= Backlogs::of(&state.node).groups;
                 running.wait(cx);
                 return Poll::Pending;
             }

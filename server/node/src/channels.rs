@@ -1,6 +1,6 @@
 //! Channel numbers of a node's protocols.
 
-use rumormill::Channel;
+use rumormill::{Channel, Node, TrafficClass};
 
 /// Replication of the store.
 pub const STORE: Channel = kv_node_shared::CHANNEL;
@@ -16,3 +16,12 @@ pub(crate) const SERVICES: Channel = Channel(7);
 pub(crate) const INDEXES: Channel = Channel(9);
 /// Invitations from a restarted node to the nodes of its last run.
 pub(crate) const INVITATIONS: Channel = Channel(11);
+
+/// Lets writes and the node's own protocols pass large Pub/Sub messages. Those messages stay ordinary traffic, because they
+/// must not overtake the writes that they announce.
+pub(crate) fn assign_classes(node: &mut Node) {
+    node.set_traffic_class(STORE, TrafficClass::Writes);
+    for channel in [ELECTION, NAMES, SERVICES, INDEXES] {
+        node.set_traffic_class(channel, TrafficClass::Coordination);
+    }
+}

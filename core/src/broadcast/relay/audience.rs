@@ -156,6 +156,17 @@ pub(super) struct Audience {
 }
 
 impl Audience {
+    /// Returns the audience for a further feed of this node. A member that is cut off right now is owed that feed too, or it
+    /// could not count its losses when it returns.
+    pub(super) fn for_new_feed(&self) -> Self {
+        let mut listings = self.listings.clone();
+        for listing in listings.values_mut() {
+            listing.owed_from = 0;
+            listing.absence = listing.absence.map(|(since, _)| (since, 0));
+        }
+        Self { listings, ..Self::default() }
+    }
+
     /// Reads the member table, if it has changed. `unsettled` has this node's serials that are in flight.
     pub(super) fn reconcile(
         &mut self,

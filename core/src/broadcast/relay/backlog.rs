@@ -1,4 +1,4 @@
-//! The queue of this node's own broadcasts on the relay route, and the window that limits their rate.
+//! The queue of one feed of this node's own broadcasts on the relay route, and the window that limits their rate.
 //!
 //! A broadcast is sent in *pieces* that each fit a datagram. Every piece also loads the other members, which must
 //! receive and relay it. The sender of a broadcast (its *origin*) therefore limits its bytes in flight to a *window*. A
@@ -14,13 +14,14 @@ use core::time::Duration;
 
 use super::duties::Duty;
 use super::fragment::{Fragment, message_room};
-use super::rumor_cost;
+use super::{rumor_cost, sequence_of};
 use crate::broadcast::rumor::{Rumor, RumorId};
 use crate::broadcast::rumors::SEQUENCE_BLOCK_BITS;
 use crate::context::Context;
 use crate::hash::mix;
 use crate::identity::Channel;
 use crate::time::Instant;
+use crate::traffic::{PerClass, TrafficClass};
 use crate::wire::relay::Position;
 
 /// Initial size of the window in bytes. It is large enough to send a payload of 200 kB without waiting for an ack.
@@ -50,9 +51,21 @@ const DIRECT_TIME_MAX: Duration = Duration::from_millis(40);
 /// The serial from which a feed is exhausted. The rest is left for broadcasts that are dropped before a new feed begins.
 const SERIALS_MAX: u32 = u32::MAX - (1 << 28);
 
+/// For each other feed of this node, the sequence number of the last broadcast that must not be overtaken.
+pub(super) type Predecessors = PerClass<Option<u64>>;
+
+/// A broadcast of which no piece has been sent.
+#[derive(Debug)]
+pub(super) struct QueuedRumor {
+    pub(super) rumor: Arc<Rumor>,
+    pub(super) class: TrafficClass,
+    pub(super) predecessors: Predecessors,
+}
+
 /// The broadcast whose pieces are being sent.
 #[derive(Debug)]
 struct Current {
+    class: TrafficClass,
     rumor: Arc<Rumor>,
     position: Position,
     /// Number of bytes that have been sent.
@@ -71,10 +84,12 @@ pub(super) struct OwnPiece {
 /// This node's unsent broadcasts, and the state of its window.
 #[derive(Debug)]
 pub(super) struct Backlog {
-    queue: VecDeque<Arc<Rumor>>,
+    queue: VecDeque<QueuedRumor>,
     current: Option<Current>,
     /// Memory of the queued broadcasts and of the current one.
     bytes: usize,
+    /// The share of each class in `bytes`.
+    class_bytes: PerClass<usize>,
     next: Position,
     window: usize,
     /// Upper limit of the window. It ensures that other members have enough memory for all bytes in flight.
@@ -94,6 +109,7 @@ impl Backlog {
             queue: VecDeque::new(),
             current: None,
             bytes: 0,
+            class_bytes: PerClass::default(),
             next: Position { feed, serial: 0 },
             window: WINDOW_INITIAL.min(window_max),
             window_max: WINDOW_MAX.min(window_max),
@@ -118,9 +134,40 @@ impl Backlog {
         self.queue.len() + usize::from(self.current.is_some())
     }
 
-    /// Returns whether writers should wait.
-    pub(super) fn is_long(&self) -> bool {
-        self.bytes >= self.window.min(WAITING_BYTES_MAX)
+    /// Returns whether the writers of a class should wait.
+    pub(super) fn is_long(&self, class: TrafficClass) -> bool {
+        self.class_bytes[class] >= self.window.min(WAITING_BYTES_MAX)
+    }
+
+    pub(super) fn unsent_bytes_of(&self, class: TrafficClass) -> usize {
+        let current = self.current.as_ref().filter(|current| current.class == class);
+        self.class_bytes[class] - current.map_or(0, |current| current.sent)
+    }
+
+    pub(super) const fn in_flight(&self) -> usize {
+        self.in_flight
+    }
+
+    /// Returns the oldest broadcast that has not been sent completely.
+    pub(super) fn oldest(&self) -> Option<&Rumor> {
+        let current = self.current.as_ref().map(|current| &*current.rumor);
+        current.or_else(|| Some(&*self.queue.front()?.rumor))
+    }
+
+    /// Returns whether the broadcast with this sequence number is here, and so has not been sent completely.
+    pub(super) fn has_sequence(&self, sequence: u64) -> bool {
+        self.oldest().is_some_and(|rumor| sequence_of(&rumor.id) == sequence)
+            || self.queue.binary_search_by_key(&sequence, |it| sequence_of(&it.rumor.id)).is_ok()
+    }
+
+    /// Returns the predecessors of the next piece, if that piece begins a broadcast.
+    pub(super) fn next_predecessors(&self) -> Option<&Predecessors> {
+        self.queue.front().filter(|_| self.current.is_none()).map(|next| &next.predecessors)
+    }
+
+    fn release(&mut self, class: TrafficClass, rumor: &Rumor) {
+        self.bytes -= rumor_cost(rumor);
+        self.class_bytes[class] -= rumor_cost(rumor);
     }
 
     /// Returns whether any piece waits for the acks of the cluster.
@@ -136,31 +183,34 @@ impl Backlog {
     /// Queues a broadcast. Returns `false` and drops the broadcast if the backlog would exceed `bytes_max`.
     ///
     /// A dropped broadcast still consumes a serial number, so that other members detect the gap and report the loss.
-    pub(super) fn push(&mut self, rumor: Arc<Rumor>, bytes_max: usize) -> bool {
+    pub(super) fn push(&mut self, queued: QueuedRumor, bytes_max: usize) -> bool {
         // A boot with the seed and the identity of an earlier one differs from it only in its sequence numbers. It must not
         // continue the earlier feed, whose serials the members have closed.
         if self.next.serial == 0
             && self.bytes == 0
-            && let RumorId::Numbered { sequence, .. } = rumor.id
+            && let RumorId::Numbered { sequence, .. } = queued.rumor.id
         {
             self.next.feed ^= mix(sequence >> SEQUENCE_BLOCK_BITS);
         }
-        let bytes = self.bytes + rumor_cost(&rumor);
+        let bytes = self.bytes + rumor_cost(&queued.rumor);
         if bytes > bytes_max {
             self.take_position();
             return false;
         }
         self.bytes = bytes;
-        self.queue.push_back(rumor);
+        self.class_bytes[queued.class] += rumor_cost(&queued.rumor);
+        self.queue.push_back(queued);
         true
     }
 
     /// Drops the queued broadcasts for which `keep` returns false, and returns their number.
     pub(super) fn retain(&mut self, keep: impl Fn(&Rumor) -> bool) -> usize {
         let before = self.queue.len();
-        self.queue.retain(|rumor| {
+        self.queue.retain(|QueuedRumor { rumor, class, .. }| {
             let stays = keep(rumor);
-            self.bytes -= if stays { 0 } else { rumor_cost(rumor) };
+            let freed = if stays { 0 } else { rumor_cost(rumor) };
+            self.bytes -= freed;
+            self.class_bytes[*class] -= freed;
             stays
         });
         before - self.queue.len()
@@ -170,10 +220,11 @@ impl Backlog {
     /// number, so that other members report the loss.
     pub(super) fn expire(&mut self, then: Instant) -> Vec<Channel> {
         let mut channels = Vec::new();
-        while let Some(oldest) = self.queue.front().filter(|rumor| rumor.received_at < then) {
-            self.bytes -= rumor_cost(oldest);
-            channels.push(oldest.channel);
-            self.queue.pop_front();
+        while self.queue.front().is_some_and(|oldest| oldest.rumor.received_at < then)
+            && let Some(QueuedRumor { rumor, class, .. }) = self.queue.pop_front()
+        {
+            self.release(class, &rumor);
+            channels.push(rumor.channel);
             self.take_position();
         }
         channels
@@ -187,7 +238,7 @@ impl Backlog {
     /// Iterates over the broadcasts that have not been sent completely.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Rumor> {
         let current = self.current.iter().map(|current| &current.rumor);
-        self.queue.iter().chain(current).map(|rumor| &**rumor)
+        self.queue.iter().map(|queued| &queued.rumor).chain(current).map(|rumor| &**rumor)
     }
 
     /// Returns whether `position` identifies the broadcast that this node is in the middle of sending.
@@ -226,14 +277,15 @@ impl Backlog {
 
     /// Takes the next piece. The piece counts against the window until [`on_done`](Self::on_done) is called.
     pub(super) fn pop_piece(&mut self, cx: &Context) -> Option<OwnPiece> {
-        let Current { rumor, position, sent } = match self.current.take() {
+        let Current { class, rumor, position, sent } = match self.current.take() {
             Some(current) => current,
             None => {
-                Current { rumor: self.queue.pop_front()?, position: self.take_position(), sent: 0 }
+                let QueuedRumor { rumor, class, .. } = self.queue.pop_front()?;
+                Current { class, rumor, position: self.take_position(), sent: 0 }
             }
         };
         let Some(whole) = Fragment::whole(&rumor, position, cx.now) else {
-            self.bytes -= rumor_cost(&rumor);
+            self.release(class, &rumor);
             return None;
         };
         // The pieces get equal lengths, so that their relays share the load evenly.
@@ -246,10 +298,10 @@ impl Backlog {
         self.in_flight += fragment.wire_len();
         self.flight_peak = earlier_peak.max(self.in_flight);
         if end < rumor.payload.len() {
-            self.current = Some(Current { rumor, position, sent: end });
+            self.current = Some(Current { class, rumor, position, sent: end });
             return Some(OwnPiece { fragment, position, completes: None });
         }
-        self.bytes -= rumor_cost(&rumor);
+        self.release(class, &rumor);
         Some(OwnPiece { fragment, position, completes: Some(rumor) })
     }
 
@@ -309,8 +361,16 @@ mod tests {
 
     const NOW: Instant = Instant::ZERO;
 
-    fn rumor(channel: u16, len: usize) -> Arc<Rumor> {
-        Arc::new(Rumor { payload: alloc::vec![7; len].into(), ..Rumor::sample(Channel(channel)) })
+    fn queued(rumor: Rumor) -> QueuedRumor {
+        QueuedRumor {
+            rumor: Arc::new(rumor),
+            class: TrafficClass::Ordinary,
+            predecessors: PerClass::default(),
+        }
+    }
+
+    fn rumor(channel: u16, len: usize) -> QueuedRumor {
+        queued(Rumor { payload: alloc::vec![7; len].into(), ..Rumor::sample(Channel(channel)) })
     }
 
     /// Finishes a piece of 800 bytes that was sent at `began_at`, while `in_flight` bytes are in flight.
@@ -347,7 +407,7 @@ mod tests {
 
     #[test]
     fn a_dropped_broadcast_uses_up_a_serial_and_a_withdrawn_one_does_not() {
-        let (mut backlog, cost) = (Backlog::new(1, WINDOW_MAX), rumor_cost(&rumor(1, 10)));
+        let (mut backlog, cost) = (Backlog::new(1, WINDOW_MAX), rumor_cost(&rumor(1, 10).rumor));
         let queued = [1, 2, 3, 4].map(|channel| backlog.push(rumor(channel, 10), 3 * cost));
         assert_eq!(queued, [true, true, true, false]);
         assert_eq!(backlog.retain(|rumor| rumor.channel == Channel(2)), 2);
@@ -362,7 +422,7 @@ mod tests {
             let RumorId::Numbered { sequence, .. } = &mut rumor.id else { panic!("{rumor:?}") };
             *sequence = start;
             let mut backlog = Backlog::new(1, WINDOW_MAX);
-            backlog.push(Arc::new(rumor), usize::MAX);
+            backlog.push(queued(rumor), usize::MAX);
             backlog.feed()
         });
         assert_ne!(first, later);
@@ -427,7 +487,7 @@ mod tests {
         backlog.window = WINDOW_MIN;
         backlog.push(rumor(1, WINDOW_MIN), usize::MAX);
         backlog.relax(NOW + CAUTION_FOR * 60);
-        assert!(backlog.window == WINDOW_MIN && backlog.is_long());
+        assert!(backlog.window == WINDOW_MIN && backlog.is_long(TrafficClass::Ordinary));
     }
 
     #[test]

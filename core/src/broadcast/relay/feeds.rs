@@ -1,6 +1,6 @@
 //! Tracks which broadcasts this node has received on the relay route, and counts those that it never will.
 //!
-//! A *feed* is the sequence of broadcasts from one boot of one origin. The origin numbers them with consecutive
+//! A *feed* is a sequence of broadcasts from one boot of one origin. The origin numbers them with consecutive
 //! *serials*. A *gap* is a range of serials that are known to exist but have not arrived completely.
 //!
 //! For example, if serial 7 arrives after serial 4, then 5 and 6 form a gap. A serial leaves its gap exactly once: it

@@ -621,7 +621,7 @@ mod tests {
             }
             let position = Position { feed: 1, serial: 0 };
             let fragment = Fragment::whole(&Rumor::sample(Channel(1)), position, cx.now).unwrap();
-            let duty = DutyId::Own { serial: 0, offset: 0 };
+            let duty = DutyId::Own { class: crate::TrafficClass::Ordinary, serial: 0, offset: 0 };
             forwarder.duties.open(cx.now, duty, fragment.wire_len());
             let task = Task::new(duty, Arc::new(fragment), Scope::Span(span));
             forwarder.dispatch(&mut cx, &table, Task { failures, ..task });

@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
 
-use super::rumor_cost;
+use super::{rumor_cost, sequence_of};
 use crate::broadcast::rumor::Rumor;
 use crate::identity::Channel;
 use crate::time::Instant;
@@ -98,6 +98,12 @@ impl History {
         let found =
             self.starting_at(serials.start).take_while(move |sent| sent.serial < serials.end);
         found.map(|sent| (sent.serial, &*sent.rumor, sent.sent_at))
+    }
+
+    /// Returns the serial of the kept broadcast with this sequence number.
+    pub(super) fn serial_of(&self, sequence: u64) -> Option<u32> {
+        let index = self.rumors.binary_search_by_key(&sequence, |sent| sequence_of(&sent.rumor.id));
+        Some(self.rumors.get(index.ok()?)?.serial)
     }
 
     pub(super) fn push(&mut self, now: Instant, serial: u32, rumor: Arc<Rumor>) {

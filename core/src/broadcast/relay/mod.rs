@@ -12,7 +12,7 @@
 //!
 //! - A *duty* is this node's obligation to deliver one piece to one scope.
 //! - A *ticket* is the number by which an ack refers to a copy.
-//! - A *feed* is the sequence of broadcasts from one boot of one origin. A *serial* is a broadcast's number in its
+//! - A *feed* is a sequence of broadcasts from one boot of one origin. A *serial* is a broadcast's number in its
 //!   feed. Feed and serial together are the broadcast's *position*.
 //! - A *region* is a group of members that are close to each other. Members choose their region by their round-trip
 //!   time to landmark members, the *anchors*. A *line* is the path that the members of another region share.
@@ -23,6 +23,7 @@
 //! |---|---|
 //! | `mod` | the entry points, and the order of the work |
 //! | `origin` | this node's own broadcasts: backpressure, and heartbeats to skipped members |
+//! | `own_feeds` | this node's feeds, their common memory, and the order among them |
 //! | `backlog`, `history` | the own broadcasts before and after they are sent |
 //! | `audience` | the members that are owed broadcasts, and those that are left behind |
 //! | `roll_call` | the check that no listed member was omitted |
@@ -61,6 +62,7 @@ mod lanes;
 mod layout;
 mod lines;
 mod origin;
+mod own_feeds;
 mod peers;
 mod reassembly;
 mod regions;
@@ -81,7 +83,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
-use super::rumor::Rumor;
+use super::rumor::{Rumor, RumorId};
 use crate::config::Params;
 use crate::context::Context;
 use crate::identity::NodeName;
@@ -90,24 +92,22 @@ use crate::membership::member::MemberId;
 use crate::membership::table::Table;
 use crate::rng::{Rng, RngStream};
 use crate::time::Instant;
+use crate::traffic::PerClass;
 use crate::wire::control::Entries;
 use crate::wire::relay::{AckEntry, Piece, RelayControl, Ticket};
 use crate::wire::tags::Place;
 use archive::Archive;
-use audience::Audience;
-use backlog::Backlog;
 use controls::Controls;
 use duties::DutyId;
 use feeds::Feeds;
 use forwarder::Forwarder;
-use history::History;
 use origin::DrainCounts;
+use own_feeds::OwnFeeds;
 use repair::Requests;
 
 use feed_times::ActivePeriod;
 use reassembly::Reassembly;
 use regions::Regions;
-use roll_call::RollCall;
 use sequencer::Sequencer;
 use status::Via;
 use witness::Witness;
@@ -129,6 +129,11 @@ const RTT_MAX: Duration = Duration::from_secs(10);
 
 fn rumor_cost(rumor: &Rumor) -> usize {
     RUMOR_OVERHEAD + rumor.payload.len()
+}
+
+/// Returns the number of an own broadcast. These numbers ascend across all feeds of this node.
+const fn sequence_of(id: &RumorId) -> u64 {
+    if let RumorId::Numbered { sequence, .. } = id { *sequence } else { 0 }
 }
 
 /// The most restrictive kind of member in the cluster that does not support the relay route.
@@ -156,7 +161,7 @@ impl OtherMembers {
 /// The state of this node on the relay route.
 #[derive(Debug)]
 pub(super) struct RelayRoute {
-    backlog: Backlog,
+    own: OwnFeeds,
     forwarder: Forwarder,
     controls: Controls,
     reassembly: Reassembly,
@@ -164,23 +169,14 @@ pub(super) struct RelayRoute {
     feeds: Feeds,
     archive: Archive,
     regions: Regions,
-    history: History,
-    audience: Audience,
-    roll_call: RollCall,
     /// The counts for the drain, once this node has begun to leave.
     drain: Option<DrainCounts>,
     requests: Requests,
     witness: Witness,
     /// The time at which this node first listed another member. Its first attempt to join may have been much earlier.
     member_since: Option<Instant>,
-    /// The period in which this node has broadcast as a member.
-    own_period: Option<ActivePeriod>,
     /// This node in the member table, once the table has been read.
     me: Option<MemberId>,
-    /// The acks for all of this node's broadcasts below this serial are back.
-    settled: u32,
-    /// The time at which this node last started a broadcast.
-    started_at: Option<Instant>,
     /// The last time at which a piece of this node was given up without any ack.
     unanswered_at: Option<Instant>,
     /// Whether the silence since then has lasted too long to be congestion.
@@ -207,7 +203,7 @@ impl RelayRoute {
         let mut rng = Rng::child(rng_seed, RngStream::Relay);
         let bytes_max = params.extra().relay_bytes_max.max(params.payload_cache_bytes_max);
         Self {
-            backlog: Backlog::new(rng.next_u64(), bytes_max / PAYLOAD_SHARE),
+            own: OwnFeeds::new(rng.next_u64(), bytes_max / PAYLOAD_SHARE),
             forwarder: Forwarder::new(rng.next_u32(), u16::from_be_bytes(rng.bytes())),
             controls: Controls::default(),
             reassembly: Reassembly::default(),
@@ -215,17 +211,11 @@ impl RelayRoute {
             feeds: Feeds::default(),
             archive: Archive::default(),
             regions: Regions::default(),
-            history: History::default(),
-            audience: Audience::default(),
-            roll_call: RollCall::default(),
             drain: None,
             requests: Requests::default(),
             witness: Witness::default(),
             member_since: None,
-            own_period: None,
             me: None,
-            settled: 0,
-            started_at: None,
             unanswered_at: None,
             is_outage: false,
             named_until: Instant::ZERO,
@@ -253,8 +243,8 @@ impl RelayRoute {
                 self.member_since.get_or_insert(cx.now);
                 self.witness.note_members(table);
             }
-            if self.started_at.is_some() {
-                self.reconcile_audience(cx, table);
+            for class in self.own.used() {
+                self.reconcile_audience(cx, table, class);
             }
             self.forwarder.set_members(membership);
             self.forwarder.set_distances(&self.regions.anchors.distances());
@@ -345,12 +335,12 @@ impl RelayRoute {
     /// Reassigns failed copies to other members, and reports each finished duty to whoever waits for it.
     fn settle(&mut self, cx: &mut Context, table: &Table) {
         self.forwarder.settle(cx, table);
-        let mut has_own = false;
+        let mut has_own = PerClass::<bool>::default();
         while let Some((id, duty)) = self.forwarder.pop_finished() {
             match id {
-                DutyId::Own { serial, .. } => {
-                    has_own = true;
-                    self.on_own_piece_done(cx.now, serial, &duty);
+                DutyId::Own { class, serial, .. } => {
+                    has_own[class] = true;
+                    self.on_own_piece_done(cx.now, class, serial, &duty);
                 }
                 DutyId::Parent { ticket: number, addr } => {
                     self.acknowledge(cx.now, addr, Ticket { number, attempt: 0 }, &duty, true);
@@ -358,11 +348,11 @@ impl RelayRoute {
                 DutyId::Answer { to, feed } => self.end_answer(table, to, feed),
             }
         }
-        if has_own {
-            self.update_pin(cx.now);
-            self.advance_roll_call(cx, table);
+        for class in self.own.used().filter(|&class| has_own[class]) {
+            self.update_pin(cx.now, class);
+            self.advance_roll_call(cx, table, class);
             // Pieces whose recipients are all skipped settle at once, so the origin cannot wait for a tick to pause.
-            self.audience.summarize(cx.now, &self.history);
+            self.own[class].summarize_audience(cx.now);
         }
     }
 
@@ -443,8 +433,7 @@ impl RelayRoute {
 
     /// Bytes in the own broadcasts, the duties, the incomplete payloads and the archive.
     pub(super) fn bytes(&self) -> usize {
-        self.backlog.bytes()
-            + self.history.bytes()
+        self.own.bytes()
             + self.forwarder.duties.bytes()
             + self.reassembly.bytes()
             + self.archive.bytes()
@@ -459,10 +448,7 @@ impl RelayRoute {
         self.forwarder.transport.check();
         self.forwarder.duties.check(self.forwarder.transport.len());
         self.archive.check();
-        assert!(
-            self.backlog.bytes() + self.history.bytes() <= self.bytes_max,
-            "own broadcasts are bounded"
-        );
+        assert!(self.own.bytes() <= self.bytes_max, "own broadcasts are bounded");
         assert!(
             self.archive.bytes().max(self.reassembly.bytes()) <= self.bytes_max,
             "memory is bounded"

@@ -5,21 +5,22 @@
 //! [history](super::history). It is *settled* once the acks of all its pieces are back. The origin sends *heartbeats* to
 //! the members that those acks name as skipped, until each reports that it needs nothing more. A heartbeat says which
 //! broadcasts the member is owed and which of them are still kept, so the member can count its losses exactly.
+//!
+//! All of this happens for each of the node's [feeds](super::own_feeds), which the methods select by their `class`.
 
+use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::audience::{Audience, DueHeartbeat};
+use super::audience::DueHeartbeat;
 use super::backlog::OwnPiece;
 use super::duties::{Duty, DutyId};
 use super::feed_times::ActivePeriod;
-use super::history::History;
 use super::peers::Fitness;
-use super::roll_call::RollCall;
-use super::{COPIES_MAX, PAYLOAD_SHARE, RUMOR_OVERHEAD, RelayRoute, Via};
+use super::{COPIES_MAX, PAYLOAD_SHARE, RUMOR_OVERHEAD, RelayRoute, Via, sequence_of};
 use crate::broadcast::DrainStatus;
-use crate::broadcast::rumor::{Rumor, RumorKey};
+use crate::broadcast::rumor::{Rumor, RumorId, RumorKey};
 use crate::context::Context;
 use crate::event::EventKind;
 use crate::identity::Channel;
@@ -27,6 +28,7 @@ use crate::log::debug;
 use crate::membership::member::MemberId;
 use crate::membership::table::Table;
 use crate::time::Instant;
+use crate::traffic::TrafficClass;
 use crate::wire::relay::{FeedStatus, Heartbeat, Position, Progress};
 
 /// Maximum queueing delay at which this node still sends pieces of its own broadcasts.
@@ -38,7 +40,7 @@ const OWN_QUEUE_MAX: Duration = Duration::from_millis(20);
 /// silences all members for a moment, and a writer must not take that moment to add megabytes to the overload.
 const OUTAGE_AFTER: Duration = Duration::from_secs(1);
 
-/// Maximum number of heartbeats per gossip tick.
+/// Maximum number of heartbeats per feed and gossip tick.
 const HEARTBEATS_PER_TICK: usize = 32;
 
 /// The events since the beginning of a drain.
@@ -69,39 +71,56 @@ impl RelayRoute {
         table: &Table,
         rumor: Arc<Rumor>,
     ) {
-        self.reconcile_audience(cx, table);
-        let room = self.bytes_max.saturating_sub(self.reserved_bytes());
-        cx.stats.rumors_dropped += u64::from(!self.backlog.push(rumor, room));
-        self.history.trim(Instant::ZERO, self.bytes_max.saturating_sub(self.backlog.bytes()));
-        self.started_at = Some(cx.now);
+        let class = cx.class_of(rumor.channel);
+        let chosen = self.own.choose(cx.now, class);
+        self.reconcile_audience(cx, table, chosen);
+        cx.stats.rumors_dropped += u64::from(!self.own.push(chosen, class, rumor, self.bytes_max));
         self.send_own_pieces(cx, table);
     }
 
-    pub(super) fn reconcile_audience(&mut self, cx: &Context, table: &Table) {
+    pub(super) fn reconcile_audience(&mut self, cx: &Context, table: &Table, class: TrafficClass) {
+        let feed = &mut self.own[class];
         if let Some(me) = self.me {
-            self.audience.reconcile(cx.now, table, me, self.settled..self.backlog.next_serial());
+            feed.audience.reconcile(cx.now, table, me, feed.settled..feed.backlog.next_serial());
         }
-        if self.audience.is_empty() {
-            self.history.mark_delivered(0..u32::MAX);
+        if feed.audience.is_empty() {
+            feed.history.mark_delivered(0..u32::MAX);
         }
     }
 
-    /// Sends pieces from the backlog while the origin's window and the send queues have room.
+    /// Returns the next feed that has a piece, and room for that piece in its window and in the send queues.
     ///
-    /// If no own piece is in flight, one is sent even if the queues are long, so that relaying cannot starve local
+    /// If a feed has no piece in flight, it sends one even if the queues are long, so that relaying cannot starve local
     /// writers.
+    fn find_sendable(&self, cx: &Context, table: &Table) -> Option<TrafficClass> {
+        let transport = &self.forwarder.transport;
+        self.own.turns().filter(|&class| self.own[class].backlog.bytes() > 0).find(|&class| {
+            let feed = &self.own[class];
+            // Pieces that wait for the line of a few members do not count against the window, or they would delay all others.
+            feed.backlog.has_sendable(transport.waiting_for_a_line())
+                && !self.is_cut_off()
+                && !feed.audience.is_mostly_behind()
+                && transport.len() < COPIES_MAX
+                && (!feed.backlog.has_in_flight()
+                    || self.own.is_light(class)
+                    || !self.must_hold_back(cx, table))
+                && !self.own.awaits_predecessor(cx.now, class)
+        })
+    }
+
+    /// Sends pieces from the backlogs, which take turns, for as long as any of them may send.
     pub(super) fn send_own_pieces(&mut self, cx: &mut Context, table: &Table) {
-        // Pieces that wait for the line of a few members do not count against the window, or they would delay all others.
-        while self.backlog.has_sendable(self.forwarder.transport.waiting_for_a_line())
-            && !self.is_cut_off()
-            && !self.audience.is_mostly_behind()
-            && self.forwarder.transport.len() < COPIES_MAX
-            && !(self.backlog.has_in_flight() && self.must_hold_back(cx, table))
-            && let Some(OwnPiece { mut fragment, position, completes }) = self.backlog.pop_piece(cx)
+        while let Some(class) = self.find_sendable(cx, table)
+            && let Some(OwnPiece { mut fragment, position, completes }) =
+                self.own[class].backlog.pop_piece(cx)
         {
+            self.own.last_served = class;
+            fragment.is_urgent =
+                fragment.offset == 0 && completes.is_some() && self.own.is_light(class);
             let Position { serial, .. } = position;
-            fragment.unsettled = u16::try_from(serial - self.settled).unwrap_or(u16::MAX);
-            let id = DutyId::Own { serial, offset: fragment.offset };
+            fragment.unsettled =
+                u16::try_from(serial - self.own[class].settled).unwrap_or(u16::MAX);
+            let id = DutyId::Own { class, serial, offset: fragment.offset };
             let len = fragment.wire_len();
             let plan = self.forwarder.plan_own(len);
             let capacity_in = |time| self.forwarder.transport.capacity_in(time);
@@ -109,7 +128,7 @@ impl RelayRoute {
             // budget for them, it delegates the piece to one nearby member.
             if plan.len() <= 1
                 || self.forwarder.transport.bbr().is_lightly_loaded()
-                    && self.backlog.spend_direct(
+                    && self.own[class].backlog.spend_direct(
                         cx.now,
                         plan.len(),
                         len,
@@ -125,9 +144,9 @@ impl RelayRoute {
             }
             if let Some(rumor) = completes {
                 if self.member_since.is_some() {
-                    ActivePeriod::extend(&mut self.own_period, serial, rumor.received_at);
+                    ActivePeriod::extend(&mut self.own[class].period, serial, rumor.received_at);
                 }
-                self.history.push(cx.now, serial, Arc::clone(&rumor));
+                self.own[class].history.push(cx.now, serial, Arc::clone(&rumor));
                 self.archive.insert(position, rumor, cx.now, self.bytes_max);
             }
             self.settle(cx, table);
@@ -144,13 +163,19 @@ impl RelayRoute {
     }
 
     /// Handles the last ack for one of this node's pieces. Call [`update_pin`](Self::update_pin) afterwards.
-    pub(super) fn on_own_piece_done(&mut self, now: Instant, serial: u32, duty: &Duty) {
-        self.backlog.on_done(now, duty);
+    pub(super) fn on_own_piece_done(
+        &mut self,
+        now: Instant,
+        class: TrafficClass,
+        serial: u32,
+        duty: &Duty,
+    ) {
+        self.own[class].backlog.on_done(now, duty);
         for member in duty.skipped.iter().flat_map(|&key| self.forwarder.layout().with_key(key)) {
-            self.audience.on_skipped(now, member, serial..serial + 1);
+            self.own[class].audience.on_skipped(now, member, serial..serial + 1);
         }
-        if !duty.has_ack && !self.audience.is_empty() {
-            self.history.mark_undelivered(serial);
+        if !duty.has_ack && !self.own[class].audience.is_empty() {
+            self.own[class].history.mark_undelivered(serial);
         }
         if !duty.skipped.is_empty() && !duty.has_ack && self.forwarder.transport.peers.has_silent()
         {
@@ -160,10 +185,21 @@ impl RelayRoute {
     }
 
     /// Pins the broadcasts that are in flight, and those that an awaited member lacks.
-    pub(super) fn update_pin(&mut self, now: Instant) {
-        self.settled =
-            self.forwarder.duties.first_own_serial().unwrap_or_else(|| self.backlog.first_unsent());
-        self.history.pin(now, self.audience.awaited_from().unwrap_or(u32::MAX).min(self.settled));
+    pub(super) fn update_pin(&mut self, now: Instant, class: TrafficClass) {
+        let feed = &mut self.own[class];
+        let in_flight = self.forwarder.duties.first_own_serial(class);
+        feed.settled = in_flight.unwrap_or_else(|| feed.backlog.first_unsent());
+        feed.history.pin(now, feed.audience.awaited_from().unwrap_or(u32::MAX).min(feed.settled));
+    }
+
+    /// Returns whether a broadcast of this node is not settled yet, and can still reach somebody.
+    pub(in crate::broadcast) fn is_in_transit(&self, id: &RumorId) -> bool {
+        let sequence = sequence_of(id);
+        !self.is_cut_off()
+            && self.own.iter().any(|feed| {
+                feed.backlog.has_sequence(sequence)
+                    || feed.history.serial_of(sequence) >= Some(feed.settled)
+            })
     }
 
     // ── Backpressure ────────────────────────────────────────────────────────────────────────────
@@ -174,51 +210,46 @@ impl RelayRoute {
             && self.forwarder.layout().len() > 0
     }
 
-    /// Bytes of the sent broadcasts that must not make room for new ones, because a member may still need them.
-    fn reserved_bytes(&self) -> usize {
-        self.history.pinned_bytes().max(self.history.bytes_from(self.roll_call.confirmed))
-    }
-
     /// Returns whether a payload of the maximum length might not fit beside the broadcasts that must be kept.
     fn is_full(&self) -> bool {
-        self.backlog.bytes() + self.reserved_bytes() + self.payload_max() + RUMOR_OVERHEAD
-            > self.bytes_max
+        self.own.needed_bytes() + self.payload_max() + RUMOR_OVERHEAD > self.bytes_max
     }
 
-    /// Returns whether writers should wait.
-    pub(in crate::broadcast) fn is_backlogged(&self) -> bool {
+    /// Returns whether the writers of a class should wait.
+    pub(in crate::broadcast) fn is_backlogged(&self, class: TrafficClass) -> bool {
         // A short backlog keeps the latency low. While nothing can be sent, a wait would gain nothing.
-        self.backlog.is_long() && !(self.is_outage && self.is_cut_off()) || self.is_full()
+        self.own.is_long(class) && !(self.is_outage && self.is_cut_off()) || self.is_full()
     }
 
     /// Returns whether writers wait for members that do not answer.
     pub(in crate::broadcast) fn awaits_unreachable(&self) -> bool {
-        self.is_cut_off() && self.is_backlogged()
-            || self.audience.awaits_unreachable() && self.is_full()
+        self.is_cut_off() && TrafficClass::ALL.into_iter().any(|class| self.is_backlogged(class))
+            || self.own.iter().any(|feed| feed.audience.awaits_unreachable()) && self.is_full()
     }
 
     /// The members that lack broadcasts of this node, and for which this node no longer waits.
     pub(in crate::broadcast) fn left_behind(&self) -> impl Iterator<Item = MemberId> {
-        self.audience.left_behind()
+        let members = self.own.iter().flat_map(|feed| feed.audience.left_behind());
+        members.collect::<BTreeSet<_>>().into_iter()
     }
 
     /// Drops this node's unsent broadcasts for which `keep` returns false. Returns the number dropped.
     pub(in crate::broadcast) fn retain_waiting(&mut self, keep: impl Fn(&Rumor) -> bool) -> usize {
-        self.backlog.retain(keep)
+        self.own.used().map(|class| self.own[class].backlog.retain(&keep)).sum()
     }
 
     pub(in crate::broadcast) fn is_waiting(&self, key: RumorKey) -> bool {
-        self.backlog.contains(|rumor| rumor.key == key)
+        self.iter_waiting().any(|rumor| rumor.key == key)
     }
 
     /// Number of this node's broadcasts that have not been sent completely.
     pub(in crate::broadcast) fn waiting(&self) -> usize {
-        self.backlog.len()
+        self.own.iter().map(|feed| feed.backlog.len()).sum()
     }
 
     /// Iterates over this node's broadcasts that have not been sent completely.
     pub(in crate::broadcast) fn iter_waiting(&self) -> impl Iterator<Item = &Rumor> {
-        self.backlog.iter()
+        self.own.iter().flat_map(|feed| feed.backlog.iter())
     }
 
     // ── Leaving ─────────────────────────────────────────────────────────────────────────────────
@@ -226,30 +257,37 @@ impl RelayRoute {
     /// Has all members confirm the broadcasts that are unsettled or were sent since `then`.
     pub(in crate::broadcast) fn begin_drain(&mut self, cx: &Context, table: &Table, then: Instant) {
         self.drain = Some(DrainCounts::default());
-        let first_doubted = self.history.first_since(then).unwrap_or(u32::MAX).min(self.settled);
-        self.roll_call.confirmed = self.roll_call.confirmed.max(first_doubted);
-        self.advance_roll_call(cx, table);
+        for class in self.own.used() {
+            let feed = &mut self.own[class];
+            let first_doubted =
+                feed.history.first_since(then).unwrap_or(u32::MAX).min(feed.settled);
+            feed.roll_call.confirmed = feed.roll_call.confirmed.max(first_doubted);
+            self.advance_roll_call(cx, table, class);
+        }
     }
 
     pub(in crate::broadcast) fn drain_status(&self, cx: &Context) -> DrainStatus {
-        // A leave also waits for members that are left behind, because no writer is held up any more.
-        let first = self.audience.first_lacked().unwrap_or(u32::MAX).min(self.roll_call.confirmed);
         let counts = self.drain.unwrap_or_default();
-        let unsent = self.backlog.iter().map(|rumor| rumor.channel);
-        let pending = unsent.chain(self.history.channels_from(first));
-        DrainStatus {
-            pending: count_drained(cx, pending),
-            undeliverable: count_drained(cx, self.history.undelivered_below(first))
-                + counts.expired,
+        let mut status = DrainStatus {
+            pending: 0,
+            undeliverable: counts.expired,
             progress: self.forwarder.own_copies_done + counts.reports,
+        };
+        for feed in self.own.iter() {
+            // A leave also waits for members that are left behind, because no writer is held up any more.
+            let first =
+                feed.audience.first_lacked().unwrap_or(u32::MAX).min(feed.roll_call.confirmed);
+            let unsent = feed.backlog.iter().map(|rumor| rumor.channel);
+            status.pending += count_drained(cx, unsent.chain(feed.history.channels_from(first)));
+            status.undeliverable += count_drained(cx, feed.history.undelivered_below(first));
         }
+        status
     }
 
     // ── Skipped members ─────────────────────────────────────────────────────────────────────────
 
     /// Judges the skipped members, and sends them heartbeats. Call this at each gossip tick.
     pub(super) fn follow_up(&mut self, cx: &mut Context, table: &Table) {
-        self.backlog.relax(cx.now);
         if self.is_cut_off() {
             let layout = self.forwarder.layout();
             let anybody = layout.member_at(self.rng.below(layout.len()));
@@ -258,40 +296,44 @@ impl RelayRoute {
             self.unanswered_at = None;
         }
         self.is_outage = self.unanswered_at.is_some_and(|at| at + OUTAGE_AFTER <= cx.now);
-        self.time_out_roll_call(cx, table);
+        for class in self.own.used() {
+            self.follow_up_feed(cx, table, class);
+        }
+    }
+
+    fn follow_up_feed(&mut self, cx: &mut Context, table: &Table, class: TrafficClass) {
+        self.own[class].backlog.relax(cx.now);
+        self.time_out_roll_call(cx, table, class);
         // The members are not to blame for an outage of this node. But their broadcasts must expire during a long outage,
         // or the writers would wait until every member has been declared dead.
         let is_briefly_cut_off =
             self.unanswered_at >= Some(cx.now.before(cx.params.payload_cache_for));
         if is_briefly_cut_off || cx.params.extra().wait_for_all_members {
-            self.audience.pardon(cx.now);
+            self.own[class].audience.pardon(cx.now);
         } else {
-            let is_stalled = self.is_full() && !self.backlog.has_in_flight();
+            let is_stalled =
+                self.is_full() && !self.own.iter().any(|feed| feed.backlog.has_in_flight());
             let stalled = cx.params.gossip_interval.filter(|_| is_stalled).unwrap_or_default();
-            self.audience.judge(cx.now, &self.history, self.settled, stalled);
+            let feed = &mut self.own[class];
+            feed.audience.judge(cx.now, &feed.history, feed.settled, stalled);
         }
-        self.audience.summarize(cx.now, &self.history);
-        self.expire_own(cx);
-        self.send_due_heartbeats(cx, table);
-        if self.history.pinned_bytes() == 0 && self.backlog.renew_exhausted_feed() {
-            self.history = History::default();
-            self.audience = Audience::default();
-            self.roll_call = RollCall::default();
-            self.settled = 0;
-            self.own_period = None;
-            self.reconcile_audience(cx, table);
+        self.own[class].summarize_audience(cx.now);
+        self.expire_own(cx, class);
+        self.send_due_heartbeats(cx, table, class);
+        if self.own[class].renew_if_exhausted() {
+            self.reconcile_audience(cx, table, class);
         }
     }
 
     /// Forgets this node's old broadcasts, and reports those that have reached nobody.
-    fn expire_own(&mut self, cx: &mut Context) {
+    fn expire_own(&mut self, cx: &mut Context, class: TrafficClass) {
         let then = cx.now.before(cx.params.payload_cache_for);
         // A backlog that moves never expires, however slowly it moves.
         let is_stuck = self.is_cut_off() && !cx.params.extra().wait_for_all_members;
-        let mut expired = if is_stuck { self.backlog.expire(then) } else { Vec::new() };
-        self.update_pin(cx.now);
-        self.history.trim(then, usize::MAX);
-        expired.extend(self.history.take_expired());
+        let mut expired = if is_stuck { self.own[class].backlog.expire(then) } else { Vec::new() };
+        self.update_pin(cx.now, class);
+        self.own[class].history.trim(then, usize::MAX);
+        expired.extend(self.own[class].history.take_expired());
         let count = expired.len() as u64;
         if count > 0 {
             cx.stats.rumors_dropped += count;
@@ -302,33 +344,39 @@ impl RelayRoute {
         }
     }
 
-    fn send_due_heartbeats(&mut self, cx: &Context, table: &Table) {
+    fn send_due_heartbeats(&mut self, cx: &Context, table: &Table, class: TrafficClass) {
         // If most members lag, the cause is this node, and avoiding them would leave all work to the few others.
-        let is_common = self.audience.do_most_lag(cx.now);
-        for due in self.audience.poll_heartbeats(cx.now, HEARTBEATS_PER_TICK) {
+        let is_common = self.own[class].audience.do_most_lag(cx.now);
+        for due in self.own[class].audience.poll_heartbeats(cx.now, HEARTBEATS_PER_TICK) {
             let DueHeartbeat { member, needs_detour, needs_stream } = due;
             let peers = &mut self.forwarder.transport.peers;
             if !is_common {
                 peers.mark_strained(cx.now, member);
             }
             let is_silent = peers.fitness(cx.now, table, member) == Fitness::Silent;
-            self.send_heartbeat(cx, table, member, 0, Via::Datagram);
+            self.send_heartbeat(cx, table, class, member, 0, Via::Datagram);
             if (needs_detour || is_silent)
                 && let Some(third) = self.forwarder.choose_third(cx, table, member)
             {
-                self.send_heartbeat(cx, table, member, 0, Via::Detour(third));
+                self.send_heartbeat(cx, table, class, member, 0, Via::Detour(third));
             }
             if needs_stream {
-                self.send_heartbeat(cx, table, member, 0, Via::Stream);
+                self.send_heartbeat(cx, table, class, member, 0, Via::Stream);
             }
         }
     }
 
     /// Returns the first serial that a member may fetch. A broadcast that is kept beyond the usual time is only for the
     /// members that are owed it, because a new member must not get arbitrarily old replays.
-    pub(super) fn first_available(&self, cx: &Context, member: MemberId) -> u32 {
-        let recent = self.history.first_since(cx.now.before(cx.params.payload_cache_for));
-        let owed = self.audience.listing(member).map(|listing| listing.owed_from);
+    pub(super) fn first_available(
+        &self,
+        cx: &Context,
+        class: TrafficClass,
+        member: MemberId,
+    ) -> u32 {
+        let recent =
+            self.own[class].history.first_since(cx.now.before(cx.params.payload_cache_for));
+        let owed = self.own[class].audience.listing(member).map(|listing| listing.owed_from);
         recent.into_iter().chain(owed).min().unwrap_or(u32::MAX)
     }
 
@@ -337,20 +385,28 @@ impl RelayRoute {
         &mut self,
         cx: &Context,
         table: &Table,
+        class: TrafficClass,
         to: MemberId,
         needed_from: u32,
         via: Via,
     ) {
         let Some(me) = self.me.and_then(|me| table.get(me)) else { return };
-        let Some((listing, record)) = self.audience.listing(to).zip(table.get(to)) else { return };
-        let needed_from = needed_from.max(self.first_available(cx, to));
+        let Some((listing, record)) = self.own[class].audience.listing(to).zip(table.get(to))
+        else {
+            return;
+        };
+        let needed_from = needed_from.max(self.first_available(cx, class, to));
         let heartbeat = Heartbeat {
-            feed: self.backlog.feed(),
+            feed: self.own[class].backlog.feed(),
             recipient: Heartbeat::recipient_of(record.name_key),
             boot: listing.boot,
             owed_from: listing.owed_from,
-            kept_from: self.history.first_kept(needed_from).unwrap_or(u32::MAX).min(self.settled),
-            settled: self.settled,
+            kept_from: self.own[class]
+                .history
+                .first_kept(needed_from)
+                .unwrap_or(u32::MAX)
+                .min(self.own[class].settled),
+            settled: self.own[class].settled,
             sender: me.name.as_bytes(),
         };
         self.send_status(table, to, FeedStatus::Heartbeat(heartbeat), via);
@@ -368,28 +424,31 @@ impl RelayRoute {
         if progress.wants_start {
             self.send_feed_start(cx.now, table, from, feed, has_heartbeat);
         }
-        if feed != self.backlog.feed() {
-            return;
-        }
-        self.audience.on_skipped(cx.now, from, needed_from..settled.min(self.settled));
+        let Some(class) = self.own.find(feed) else { return };
+        let lacks = needed_from..settled.min(self.own[class].settled);
+        self.own[class].audience.on_skipped(cx.now, from, lacks);
         // Before its first heartbeat, a member may be owed earlier broadcasts than it knows.
-        if has_heartbeat && let Some(listing) = self.audience.listing(from) {
-            self.audience.on_progress(from, needed_from, (via != Via::Stream).then_some(cx.now));
-            self.history.mark_delivered(listing.owed_from..needed_from);
+        if has_heartbeat && let Some(listing) = self.own[class].audience.listing(from) {
+            self.own[class].audience.on_progress(
+                from,
+                needed_from,
+                (via != Via::Stream).then_some(cx.now),
+            );
+            self.own[class].history.mark_delivered(listing.owed_from..needed_from);
             if let Some(counts) = &mut self.drain {
                 counts.reports += u64::from(via != Via::Stream && needed_from < settled);
             }
-            self.roll_call.on_report(from, settled);
-            self.advance_roll_call(cx, table);
+            self.own[class].roll_call.on_report(from, settled);
+            self.advance_roll_call(cx, table, class);
         }
-        self.audience.summarize(cx.now, &self.history);
-        self.update_pin(cx.now);
+        self.own[class].summarize_audience(cx.now);
+        self.update_pin(cx.now, class);
         let is_gone = has_heartbeat
-            && needed_from < self.settled
-            && self.history.first_kept(needed_from) != Some(needed_from);
+            && needed_from < self.own[class].settled
+            && self.own[class].history.first_kept(needed_from) != Some(needed_from);
         // A report over a stream gets no reply, so that two members cannot open streams in a loop.
         if via != Via::Stream && (is_gone || wants_heartbeat) {
-            self.send_heartbeat(cx, table, from, if is_gone { needed_from } else { 0 }, via);
+            self.send_heartbeat(cx, table, class, from, if is_gone { needed_from } else { 0 }, via);
         }
     }
 }

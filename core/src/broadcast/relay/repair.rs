@@ -189,7 +189,7 @@ impl RelayRoute {
                 {
                     self.end_request(cx, table, offer.feed);
                 }
-            } else if offer.feed != self.backlog.feed()
+            } else if self.own.find(offer.feed).is_none()
                 && offer.witnessed_age().is_none_or(|age| self.was_member(cx.now, age))
             {
                 // Backdate the gap by the offer's age, so that an old broadcast is requested at once. The age is
@@ -220,7 +220,7 @@ impl RelayRoute {
         mut heartbeat: Heartbeat<'_>,
         via: Via,
     ) {
-        let Some(origin) = table.name_of(from).filter(|_| heartbeat.feed != self.backlog.feed())
+        let Some(origin) = table.name_of(from).filter(|_| self.own.find(heartbeat.feed).is_none())
         else {
             return;
         };

@@ -13,12 +13,14 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use super::own_feeds::OwnFeed;
 use super::{PAYLOAD_SHARE, RelayRoute, Via};
 use crate::context::Context;
 use crate::log::debug;
 use crate::membership::member::MemberId;
 use crate::membership::table::Table;
 use crate::time::Instant;
+use crate::traffic::TrafficClass;
 
 /// Maximum number of unanswered heartbeats of a roll call. They are not paced, and take about 20 kB together.
 const UNANSWERED_MAX: usize = 256;
@@ -50,68 +52,76 @@ impl RollCall {
 
 impl RelayRoute {
     /// Begins, continues or ends a roll call. Call this when broadcasts have settled, and when a member has reported.
-    pub(super) fn advance_roll_call(&mut self, cx: &Context, table: &Table) {
+    pub(super) fn advance_roll_call(&mut self, cx: &Context, table: &Table, class: TrafficClass) {
         loop {
-            while self.roll_call.unanswered.len() < UNANSWERED_MAX
-                && let Some(member) = self.roll_call.unasked.pop()
+            while self.own[class].roll_call.unanswered.len() < UNANSWERED_MAX
+                && let Some(member) = self.own[class].roll_call.unasked.pop()
             {
-                if self.audience.is_laggard(member) {
+                if self.own[class].audience.is_laggard(member) {
                     // A laggard gets heartbeats anyway, and a silent one would hold up every roll call.
-                    self.hand_over_to_audience(cx.now, member);
+                    self.hand_over_to_audience(cx.now, class, member);
                 } else {
                     let timeout = self.forwarder.transport.peers.timeout(table, member);
-                    self.roll_call.unanswered.insert(member, cx.now + timeout * 2);
-                    self.send_heartbeat(cx, table, member, 0, Via::Datagram);
+                    self.own[class].roll_call.unanswered.insert(member, cx.now + timeout * 2);
+                    self.send_heartbeat(cx, table, class, member, 0, Via::Datagram);
                 }
             }
-            if self.roll_call.is_open() {
+            if self.own[class].roll_call.is_open() {
                 return;
             }
-            self.roll_call.confirmed = self.roll_call.confirmed.max(self.roll_call.end);
-            if !self.needs_roll_call(cx) {
+            self.own[class].roll_call.confirmed =
+                self.own[class].roll_call.confirmed.max(self.own[class].roll_call.end);
+            if !self.needs_roll_call(cx, class) {
                 return;
             }
-            debug!(self.settled, "a roll call begins");
-            self.roll_call.end = self.settled;
-            self.roll_call.unasked = self.audience.owed_below(self.settled).collect();
+            debug!(?class, settled = self.own[class].settled, "a roll call begins");
+            self.own[class].roll_call.end = self.own[class].settled;
+            self.own[class].roll_call.unasked =
+                self.own[class].audience.owed_below(self.own[class].settled).collect();
         }
     }
 
     /// Makes laggards of the members whose answer is overdue. Call this at each gossip tick.
-    pub(super) fn time_out_roll_call(&mut self, cx: &Context, table: &Table) {
-        let overdue = self.roll_call.unanswered.iter().filter(|&(_, &at)| at <= cx.now);
+    pub(super) fn time_out_roll_call(&mut self, cx: &Context, table: &Table, class: TrafficClass) {
+        let overdue = self.own[class].roll_call.unanswered.iter().filter(|&(_, &at)| at <= cx.now);
         for member in overdue.map(|(&member, _)| member).collect::<Vec<_>>() {
-            self.roll_call.unanswered.remove(&member);
-            self.hand_over_to_audience(cx.now, member);
+            self.own[class].roll_call.unanswered.remove(&member);
+            self.hand_over_to_audience(cx.now, class, member);
         }
-        self.advance_roll_call(cx, table);
+        self.advance_roll_call(cx, table, class);
     }
 
-    fn hand_over_to_audience(&mut self, now: Instant, member: MemberId) {
-        if let Some(first) = self.history.first_kept(self.roll_call.confirmed) {
-            self.audience.on_unconfirmed(now, member, first..self.roll_call.end);
-            self.update_pin(now);
+    fn hand_over_to_audience(&mut self, now: Instant, class: TrafficClass, member: MemberId) {
+        if let Some(first) = self.own[class].history.first_kept(self.own[class].roll_call.confirmed)
+        {
+            let feed = &mut self.own[class];
+            feed.audience.on_unconfirmed(now, member, first..feed.roll_call.end);
+            self.update_pin(now, class);
         }
     }
 
     /// Returns whether a drain awaits the confirmation of some broadcasts, and only exempt broadcasts are still under way.
-    fn have_drained_channels_settled(&self, cx: &Context) -> bool {
-        let awaits_from = |serial| self.history.channels_from(serial).any(|it| cx.drains(it));
-        !awaits_from(self.settled)
-            && !self.backlog.contains(|rumor| cx.drains(rumor.channel))
-            && awaits_from(self.roll_call.confirmed)
+    fn have_drained_channels_settled(&self, cx: &Context, class: TrafficClass) -> bool {
+        let awaits_from =
+            |serial| self.own[class].history.channels_from(serial).any(|it| cx.drains(it));
+        !awaits_from(self.own[class].settled)
+            && !self.own[class].backlog.contains(|rumor| cx.drains(rumor.channel))
+            && awaits_from(self.own[class].roll_call.confirmed)
     }
 
-    fn needs_roll_call(&self, cx: &Context) -> bool {
-        let confirmed = self.history.offset_of(self.roll_call.confirmed);
-        let bytes = self.history.offset_of(self.settled).saturating_sub(confirmed);
+    fn needs_roll_call(&self, cx: &Context, class: TrafficClass) -> bool {
+        let bytes = self.own[class].unconfirmed_bytes();
         if self.drain.is_some() {
             // A single roll call after the last broadcast covers all of them.
-            let is_idle = self.backlog.bytes() == 0 && !self.backlog.has_in_flight();
-            bytes > 0 && (is_idle || self.have_drained_channels_settled(cx))
+            let is_idle =
+                self.own[class].backlog.bytes() == 0 && !self.own[class].backlog.has_in_flight();
+            bytes > 0 && (is_idle || self.have_drained_channels_settled(cx, class))
         } else {
             // Writers wait from three quarters of the memory, so they can go on while the members answer.
-            bytes >= (self.bytes_max / PAYLOAD_SHARE) as u64
+            // The feeds share that memory, but a feed with a small part of it is not worth a roll call.
+            let limit = self.bytes_max / PAYLOAD_SHARE;
+            bytes * TrafficClass::COUNT >= limit
+                && self.own.iter().map(OwnFeed::unconfirmed_bytes).sum::<usize>() >= limit
         }
     }
 }

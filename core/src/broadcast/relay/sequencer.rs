@@ -18,7 +18,7 @@ use crate::time::Instant;
 use crate::wire::relay::Position;
 
 /// Maximum time for which a broadcast waits for earlier ones.
-const HOLD_MAX: Duration = Duration::from_secs(1);
+pub(super) const HOLD_MAX: Duration = Duration::from_secs(1);
 
 /// A complete broadcast, with the address from which its last piece came.
 #[derive(Debug)]

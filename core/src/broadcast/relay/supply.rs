@@ -24,12 +24,24 @@ use crate::wire::relay::{AnswerLimits, MissingRange, Offer, Position, RelayContr
 pub(super) const ENTRIES_MAX: usize = 128;
 
 impl RelayRoute {
-    fn has_own_offer(&self, now: Instant) -> bool {
-        self.started_at.is_some_and(|at| now < at + FORGOTTEN_AFTER)
+    /// Iterates over empty offers that name the last serial of each recent feed of this node.
+    fn own_offers(&self, now: Instant) -> impl Iterator<Item = Offer> {
+        let recent = self
+            .own
+            .iter()
+            .filter(move |it| it.started_at.is_some_and(|at| now < at + FORGOTTEN_AFTER));
+        recent.map(|it| Offer {
+            feed: it.backlog.feed(),
+            first: it.settled,
+            end: it.settled,
+            age_tenths: u8::MAX,
+        })
     }
 
     pub(in crate::broadcast) fn has_offers(&self, cx: &Context) -> bool {
-        (!self.archive.is_empty() || self.has_own_offer(cx.now) || self.witness.has_offers())
+        (!self.archive.is_empty()
+            || self.own_offers(cx.now).next().is_some()
+            || self.witness.has_offers())
             && cx.params.repair.is_some()
     }
 
@@ -43,17 +55,10 @@ impl RelayRoute {
             self.archive.offers(cx.now, cx.now.before(cx.params.payloads_found_for()), max);
         // An origin keeps advertising its last serial, with an empty range, after its broadcasts have expired.
         // Otherwise a member that returns from a long partition would never learn that it missed them.
-        let feed = self.backlog.feed();
-        if self.has_own_offer(cx.now)
-            && offers.len() < max
-            && offers.iter().all(|offer| offer.feed != feed)
-        {
-            offers.push(Offer {
-                feed,
-                first: self.settled,
-                end: self.settled,
-                age_tenths: u8::MAX,
-            });
+        for own in self.own_offers(cx.now) {
+            if offers.len() < max && offers.iter().all(|offer| offer.feed != own.feed) {
+                offers.push(own);
+            }
         }
         offers.extend(self.witness.next_offers(max - offers.len()));
         offers
@@ -112,15 +117,15 @@ impl RelayRoute {
         let memory = (self.bytes_max / 2).saturating_sub(self.forwarder.duties.bytes());
         let mut budget = transport.room_for_answers(from).min(memory).min(limits.bytes);
         self.archive.expire(cx.now.before(cx.params.payload_cache_for));
-        let is_own = feed == self.backlog.feed();
-        let first_own = self.first_available(cx, from);
+        let own_feed =
+            self.own.find(feed).map(|it| (&self.own[it], self.first_available(cx, it, from)));
         let first_young = self.first_since(feed, cx.now.before(limits.age));
         let found = ranges.iter().take(ENTRIES_MAX).flat_map(|range| {
             let end = range.serial.saturating_add(range.count);
             let first = first_young.clamp(range.serial, end);
-            let own =
-                is_own.then(|| self.history.find(first.max(first_own)..end.min(self.settled)));
-            let cached = (!is_own).then(|| self.archive.find(feed, first..end));
+            let own = own_feed
+                .map(|(it, available)| it.history.find(first.max(available)..end.min(it.settled)));
+            let cached = own_feed.is_none().then(|| self.archive.find(feed, first..end));
             own.into_iter().flatten().chain(cached.into_iter().flatten()).map(move |it| (it, range))
         });
         let mut fragments = Vec::new();
@@ -167,9 +172,9 @@ impl RelayRoute {
 
     /// Returns the serial from which this node's copies of a feed were not started before `then`.
     fn first_since(&self, feed: u64, then: Instant) -> u32 {
-        match feed == self.backlog.feed() {
-            true => self.history.first_since(then).unwrap_or(u32::MAX),
-            false => self.archive.first_since(feed, then),
+        match self.own.find(feed) {
+            Some(class) => self.own[class].history.first_since(then).unwrap_or(u32::MAX),
+            None => self.archive.first_since(feed, then),
         }
     }
 

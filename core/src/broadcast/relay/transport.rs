@@ -225,16 +225,17 @@ impl Transport {
         });
     }
 
-    /// Puts a copy into its lane. A copy that has been sent before goes first.
+    /// Puts a copy into its lane. A copy that is urgent or has been sent before goes first.
     fn enqueue(&mut self, copy: OutgoingCopy) {
         let to = copy.to;
         let lane = self.lanes.entry(to);
         lane.queued_bytes += copy.queued_bytes();
         let queue =
             if copy.task.fragment.is_requested { &mut lane.answers } else { &mut lane.pushes };
-        match copy.sent_at[0] {
-            Some(_) => queue.push_front(copy.ticket.number),
-            None => queue.push_back(copy.ticket.number),
+        if copy.sent_at[0].is_some() || copy.task.fragment.is_urgent {
+            queue.push_front(copy.ticket.number);
+        } else {
+            queue.push_back(copy.ticket.number);
         }
         self.copies.insert(OutgoingCopy { state: CopyState::Queued, datagram: None, ..copy });
         self.update_lane(to);
@@ -528,7 +529,9 @@ impl Transport {
             // Behind a full line, a copy has waited for that line, whatever the peer's window is now.
             (lane.is_blocked() || self.sole_recipient() == Some(peer))
                 && !self.lines.bbr(lane.line()).is_some_and(Bbr::is_full)
-                && queued.find(|copy| copy.delegations == 0).is_some_and(is_overdue)
+                && queued
+                    .find(|copy| copy.delegations == 0 && !copy.task.fragment.is_urgent)
+                    .is_some_and(is_overdue)
         };
         let mut peers: Vec<_> = self.lanes.iter().filter(is_slow).map(|(peer, _)| peer).collect();
         let mut lines: Vec<_> = self.lines.on_tick(now, &self.lanes).collect();

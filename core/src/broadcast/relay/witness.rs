@@ -100,8 +100,8 @@ impl RelayRoute {
         feed: u64,
         has_heartbeat: bool,
     ) {
-        let known = if feed == self.backlog.feed() {
-            self.own_period.zip(self.me.and_then(|me| table.name_of(me)))
+        let known = if let Some(class) = self.own.find(feed) {
+            self.own[class].period.zip(self.me.and_then(|me| table.name_of(me)))
         } else {
             self.feeds.get(feed).and_then(|state| state.period.zip(state.origin.clone()))
         };

@@ -603,6 +603,18 @@ impl Machine for Multicast {
         Ok(())
     }
 
+    fn identify_broadcast(&self, bytes: &Bytes) -> Option<u64> {
+        let Ok(Message::Parcel(_, parcel)) = Message::decode(bytes) else { return None };
+        Some(parcel.id.number)
+    }
+
+    fn handle_transit(&mut self, now: Instant, number: u64, is_in_transit: bool) {
+        self.enter(now);
+        if let Some(log) = self.logs.get_mut(&self.own) {
+            log.note_transit(self.now, number, is_in_transit);
+        }
+    }
+
     fn handle_tick(&mut self, now: Instant) {
         self.enter(now);
         if self.ack_at.is_some_and(|at| at <= self.now) {

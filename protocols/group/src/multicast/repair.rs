@@ -304,7 +304,7 @@ fn missing_parcels(log: &SenderLog, ack: &SelectiveAck, top: u64, now: Instant) 
     let mut found = Vec::new();
     let mut next = ack.upto.number + 1;
     for &(missing, present) in &ack.ranges {
-        let gap = log.between(next, next + missing);
+        let gap = log.between(next, next + missing).filter(|parcel| !log.is_in_transit(parcel));
         found.extend(gap.take(PARCELS_AT_ONCE - found.len()).cloned());
         next += missing + present;
     }

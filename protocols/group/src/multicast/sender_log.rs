@@ -37,7 +37,9 @@ pub(super) const BACKOFF_MIN: Duration = Duration::from_millis(250);
 pub(super) struct SenderLog {
     /// Parcels still needed by the application or by other members, with the time of arrival.
     parcels: BTreeMap<u64, (Parcel, Instant)>,
-    /// Memory used by those parcels, in bytes.
+    /// The numbers of our own parcels that gossip is still delivering.
+    in_transit: BTreeSet<u64>,
+    /// Memory used by the stored parcels, in bytes.
     pub(super) bytes: usize,
     /// All parcels up to this number have been received, or are covered by a state.
     pub(super) received: u64,
@@ -344,13 +346,34 @@ impl SenderLog {
         }
     }
 
+    /// Records whether gossip is still delivering one of our own parcels. Such a parcel counts as having only just arrived,
+    /// so its timeouts begin when gossip has finished.
+    pub(super) fn note_transit(&mut self, now: Instant, number: u64, is_in_transit: bool) {
+        if is_in_transit && let Some((_, received_at)) = self.parcels.get_mut(&number) {
+            *received_at = now;
+            self.in_transit.insert(number);
+        } else {
+            self.in_transit.remove(&number);
+        }
+    }
+
+    pub(super) fn is_in_transit(&self, parcel: &Parcel) -> bool {
+        self.in_transit.contains(&parcel.id.number)
+    }
+
     /// Returns the members that are due for a retransmission, and restarts their timers.
     pub(super) fn take_lagging(&mut self, now: Instant) -> Vec<Peer> {
         let (received, last) = (self.received, self.last);
         let lacks = |receiver: &Receiver| receiver.received < received || receiver.top < last;
         let mut lacking = Vec::new();
         for (peer, receiver) in &mut self.receivers {
-            if lacks(receiver) && receiver.gone_at.is_none() && receiver.resend_at <= now {
+            // The backoff must not grow during a transit, or a real loss would be repaired late.
+            let is_expecting = self.in_transit.contains(&(receiver.received + 1));
+            if lacks(receiver)
+                && !is_expecting
+                && receiver.gone_at.is_none()
+                && receiver.resend_at <= now
+            {
                 receiver.on_resent(now);
                 lacking.push(peer.clone());
             }

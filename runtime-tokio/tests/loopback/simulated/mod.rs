@@ -3,6 +3,7 @@
 mod absences;
 mod broadcasts;
 mod cache;
+mod classes;
 mod determinism;
 mod direct;
 mod elections;
@@ -24,6 +25,7 @@ mod map_promises;
 mod map_republishing;
 mod map_tombstones;
 mod membership;
+mod mixed_traffic;
 mod own_metadata;
 mod requests;
 mod rotation;

@@ -12,7 +12,7 @@ use kv_config::port_diagnosis::{CELL_JOINED, is_cell_at, why_not_joined};
 use kv_config::terminal::escape;
 use kv_node_shared::{Arrival, Observer, wall, wall_before};
 use rumormill::wire::stream::StreamError;
-use rumormill::{Event, Fact, Instant, Member, Node};
+use rumormill::{Event, Fact, Instant, Member, Node, TrafficClass};
 use rumormill_host::throttle::Throttle;
 use rumormill_mio::{RuntimeStats, SeedChanges, SeedNames};
 use tokio::sync::oneshot;
@@ -114,6 +114,7 @@ impl KvApp {
             leave_timeout,
             uptime,
         } = settings;
+        crate::channels::assign_classes(node);
         node.join(time.now, &seeds);
         // Each address is tried once. Afterwards the roster searches for the members by name.
         node.join(time.now, &members);
@@ -174,7 +175,8 @@ impl KvApp {
 
     /// Applies an HTTP write, unless it has to wait for the network or behind other writes that do.
     fn on_write(&mut self, node: &mut Node, time: Time, write: WriteRequest) {
-        if node.is_congested() || self.throttled_writes.deadline().is_some() {
+        if node.is_congested_for(TrafficClass::Writes) || self.throttled_writes.deadline().is_some()
+        {
             self.throttled_writes.push(time.now, write);
         } else {
             self.apply_write(node, time, write);
@@ -196,7 +198,7 @@ impl KvApp {
 
     /// Applies some of the throttled HTTP writes if the network has caught up, and rejects those that have timed out.
     fn resume_writes(&mut self, node: &mut Node, time: Time) {
-        let (is_congested, mut bytes) = (node.is_congested(), 0);
+        let (is_congested, mut bytes) = (node.is_congested_for(TrafficClass::Writes), 0);
         while !is_congested
             && bytes < RESUMED_BYTES_MAX
             && let Some(write) = self.throttled_writes.pop()

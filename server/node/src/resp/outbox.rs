@@ -27,8 +27,8 @@ use crate::channels::PUBLISHED;
 
 /// Interval at which waiting payloads are offered again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
-/// Bytes queued for a node from which further payloads for it wait. All channels share that queue, so the store's
-/// messages would otherwise wait behind megabytes of payloads, or find no room.
+/// Bytes queued for a node from which further payloads for it wait. All channels share one limit for that node, so
+/// the store's long messages would otherwise find no room.
 const QUEUED_BYTES_MAX: usize = 2 << 20;
 /// Time without progress after which that limit is ignored: the queued messages may all belong to other protocols.
 const CROWDED_TIMEOUT: Duration = Duration::from_secs(1);

@@ -24,7 +24,7 @@ impl Sender {
         let position = Position { feed: 1, serial: 0 };
         let fragment =
             Arc::new(Fragment::whole(&Rumor::sample(Channel(1)), position, now).unwrap());
-        let duty = DutyId::Own { serial: 0, offset: 0 };
+        let duty = DutyId::Own { class: crate::TrafficClass::Ordinary, serial: 0, offset: 0 };
         let task = Task { has_other_relays, ..Task::new(duty, fragment, Scope::Cluster) };
         let mut transport = Transport::new(7);
         transport.send(now, &table, peer, task);
@@ -176,7 +176,11 @@ fn only_a_limited_queue_for_a_delegate_behind_a_line_is_exempt_from_the_origins_
     let exempt = [Scope::Recipient, Scope::Cluster].map(|scope| {
         let mut transport = Transport::new(0);
         transport.lines.set_regions([(0, 2)].into_iter());
-        let task = Task::new(DutyId::Own { serial: 0, offset: 0 }, Arc::clone(&fragment), scope);
+        let task = Task::new(
+            DutyId::Own { class: crate::TrafficClass::Ordinary, serial: 0, offset: 0 },
+            Arc::clone(&fragment),
+            scope,
+        );
         for _ in 0..count {
             transport.send(Instant::ZERO, &table, table.find(b"1").unwrap(), task.clone());
         }

@@ -1,10 +1,10 @@
 //! Backpressure from the cluster: a command that would add to the node's backlog waits, and its client is not read from.
 //!
 //! Only writes and `PUBLISH` wait, so other clients keep reading. TCP then slows a waiting client down, and the node
-//! holds no more than one command and one read buffer for it.
+//! holds no more than one command and one read buffer for it. A write does not wait for the backlog of `PUBLISH`.
 
 use bytes::Bytes;
-use rumormill::Node;
+use rumormill::{Node, TrafficClass};
 use rumormill_mio::{Ctl, NodeKey};
 
 use super::super::commands::{self, Traffic};
@@ -24,7 +24,7 @@ pub(super) fn must_wait(words: &[Bytes], node: &Node, shared: &SharedState) -> b
     }
     match commands::traffic(words) {
         Traffic::None => false,
-        Traffic::Writes => node.is_congested(),
+        Traffic::Writes => node.is_congested_for(TrafficClass::Writes),
         Traffic::Messages => true,
     }
 }

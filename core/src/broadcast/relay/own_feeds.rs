@@ -1,0 +1,266 @@
+//! The feeds in which this node sends its own broadcasts, and the order among those feeds.
+//!
+//! Recipients deliver each feed in order, so a broadcast can pass a large one only in another feed. Each [`TrafficClass`]
+//! therefore has a feed. However, recipients know no order among feeds, and each feed costs offers and heartbeats. All
+//! classes but `Bulk` thus share the *common* feed, which is that of `Ordinary`, for as long as none of them is in the way.
+//!
+//! Suppose that a node publishes 4 MB, writes a key, and then publishes a notice of that write:
+//!
+//! 1. The 4 MB enter the common feed.
+//! 2. The write finds a long backlog of another class. It takes the feed of `Writes`, and leaves at once.
+//! 3. The notice enters the common feed, with the write as its *predecessor*. The notice does not leave before all members
+//!    have acknowledged the write. That has usually happened long before the notice's turn.
+
+use alloc::sync::Arc;
+use core::ops::{Index, IndexMut};
+
+use super::audience::Audience;
+use super::backlog::{Backlog, Predecessors, QueuedRumor};
+use super::feed_times::ActivePeriod;
+use super::history::History;
+use super::roll_call::RollCall;
+use super::sequence_of;
+use super::sequencer::HOLD_MAX;
+use crate::broadcast::rumor::Rumor;
+use crate::hash::mix;
+use crate::time::Instant;
+use crate::traffic::TrafficClass::{Bulk, Coordination, Ordinary, Writes};
+use crate::traffic::{PerClass, TrafficClass};
+
+/// The classes that may share the common feed.
+const SHARING: [TrafficClass; 3] = [Ordinary, Writes, Coordination];
+
+/// Unsent bytes of other classes above which a broadcast may pass them. A writer of short payloads that obeys backpressure
+/// stays below this limit.
+const PASSED_BYTES_MIN: usize = 128 << 10;
+
+/// Bytes in flight below which a feed does not wait for send queues that another feed has filled.
+const LIGHT_FLIGHT_MAX: usize = 8 << 10;
+
+/// The state of this node as the origin of one feed.
+#[derive(Debug)]
+pub(super) struct OwnFeed {
+    pub(super) backlog: Backlog,
+    pub(super) history: History,
+    pub(super) audience: Audience,
+    pub(super) roll_call: RollCall,
+    /// The acks for all broadcasts below this serial are back.
+    pub(super) settled: u32,
+    /// The time at which this node last started a broadcast in this feed.
+    pub(super) started_at: Option<Instant>,
+    /// The period in which this node has broadcast in this feed as a member.
+    pub(super) period: Option<ActivePeriod>,
+    /// The sequence number of each class's last broadcast in this feed.
+    last_queued: PerClass<Option<u64>>,
+}
+
+impl OwnFeed {
+    fn new(id: u64, window_max: usize) -> Self {
+        Self {
+            backlog: Backlog::new(id, window_max),
+            history: History::default(),
+            audience: Audience::default(),
+            roll_call: RollCall::default(),
+            settled: 0,
+            started_at: None,
+            period: None,
+            last_queued: PerClass::default(),
+        }
+    }
+
+    /// Bytes of the sent broadcasts that must not make room for new ones, because a member may still need them.
+    fn reserved_bytes(&self) -> usize {
+        self.history.pinned_bytes().max(self.history.bytes_from(self.roll_call.confirmed))
+    }
+
+    /// Bytes of the settled broadcasts that no roll call has covered.
+    pub(super) fn unconfirmed_bytes(&self) -> usize {
+        let unsettled = self.history.bytes_from(self.settled);
+        self.history.bytes_from(self.roll_call.confirmed).saturating_sub(unsettled)
+    }
+
+    pub(super) fn summarize_audience(&mut self, now: Instant) {
+        self.audience.summarize(now, &self.history);
+    }
+
+    /// Returns whether a broadcast up to this sequence number could still be overtaken. As at a recipient, a sent broadcast
+    /// counts only for `HOLD_MAX`, so that one silent member cannot hold up the other feeds.
+    fn is_delivering(&self, now: Instant, sequence: u64) -> bool {
+        let recent = self.history.first_since(now.before(HOLD_MAX)).unwrap_or(u32::MAX);
+        let sent = self.history.find(recent.max(self.settled)..u32::MAX).next();
+        let oldest = sent.map(|(_, rumor, _)| rumor).or_else(|| self.backlog.oldest());
+        oldest.is_some_and(|rumor| sequence_of(&rumor.id) <= sequence)
+    }
+
+    /// Begins a new feed if the serials have run out. Returns whether it did.
+    pub(super) fn renew_if_exhausted(&mut self) -> bool {
+        let is_renewed = self.history.pinned_bytes() == 0 && self.backlog.renew_exhausted_feed();
+        if is_renewed {
+            self.history = History::default();
+            self.audience = Audience::default();
+            self.roll_call = RollCall::default();
+            self.settled = 0;
+            self.period = None;
+        }
+        is_renewed
+    }
+}
+
+/// The feeds of this node, each indexed by the class to which it belongs.
+#[derive(Debug)]
+pub(super) struct OwnFeeds {
+    feeds: PerClass<OwnFeed>,
+    /// The feed that has sent the last piece.
+    pub(super) last_served: TrafficClass,
+}
+
+impl Index<TrafficClass> for OwnFeeds {
+    type Output = OwnFeed;
+
+    fn index(&self, class: TrafficClass) -> &OwnFeed {
+        &self.feeds[class]
+    }
+}
+
+impl IndexMut<TrafficClass> for OwnFeeds {
+    fn index_mut(&mut self, class: TrafficClass) -> &mut OwnFeed {
+        &mut self.feeds[class]
+    }
+}
+
+impl OwnFeeds {
+    pub(super) fn new(common_id: u64, window_max: usize) -> Self {
+        let id_of =
+            |class| if class == Ordinary { common_id } else { mix(common_id ^ class as u64) };
+        let feeds = PerClass(TrafficClass::ALL.map(|class| OwnFeed::new(id_of(class), window_max)));
+        Self { feeds, last_served: Ordinary }
+    }
+
+    /// Iterates over the feeds that have ever had a broadcast.
+    pub(super) fn iter(&self) -> impl Iterator<Item = &OwnFeed> {
+        self.feeds.0.iter().filter(|feed| feed.started_at.is_some())
+    }
+
+    /// Iterates over the indices of the feeds that have ever had a broadcast, without borrowing those feeds.
+    pub(super) fn used(&self) -> impl Iterator<Item = TrafficClass> + use<> {
+        TrafficClass::ALL.map(|class| self[class].started_at.and(Some(class))).into_iter().flatten()
+    }
+
+    /// Returns the index of the own feed with this id.
+    pub(super) fn find(&self, id: u64) -> Option<TrafficClass> {
+        TrafficClass::ALL.into_iter().find(|&class| self[class].backlog.feed() == id)
+    }
+
+    /// Iterates over the indices of all feeds in the order of their next turns.
+    pub(super) fn turns(&self) -> impl Iterator<Item = TrafficClass> {
+        let first = self.last_served as usize + 1;
+        (first..first + TrafficClass::COUNT).map(|it| TrafficClass::ALL[it % TrafficClass::COUNT])
+    }
+
+    /// Returns whether a feed has little in flight beside a busier one, and so is not to blame for long send queues.
+    pub(super) fn is_light(&self, class: TrafficClass) -> bool {
+        let in_flight = self[class].backlog.in_flight();
+        in_flight < LIGHT_FLIGHT_MAX && self.iter().any(|it| it.backlog.in_flight() > in_flight)
+    }
+
+    // ── Order ───────────────────────────────────────────────────────────────────────────────────
+
+    fn unsent_bytes(&self, class: TrafficClass) -> usize {
+        self.iter().map(|feed| feed.backlog.unsent_bytes_of(class)).sum()
+    }
+
+    /// Chooses the feed for a new broadcast of a class, and marks that feed as used.
+    pub(super) fn choose(&mut self, now: Instant, class: TrafficClass) -> TrafficClass {
+        let others = SHARING.into_iter().filter(|&other| other != class);
+        let ahead: usize = others.map(|other| self.unsent_bytes(other)).sum();
+        // Later broadcasts wait for the acks of one that has passed. The acks take one flight, or two if a group's message waits
+        // for a write in turn. The passed bytes must last that long, or the link would be idle and announcements would be late.
+        let flight: usize = SHARING.map(|feed| self[feed].backlog.in_flight()).iter().sum();
+        let passes = class == Bulk || ahead > PASSED_BYTES_MIN.max(2 * flight);
+        let chosen = if passes { class } else { Ordinary };
+        if self[chosen].started_at.is_none()
+            && let Some(earlier) = self.used().next()
+        {
+            self[chosen].audience = self[earlier].audience.for_new_feed();
+        }
+        self[chosen].started_at = Some(now);
+        chosen
+    }
+
+    /// Returns the broadcasts in other feeds that a new broadcast in the feed `chosen` must not overtake.
+    fn find_predecessors(&self, chosen: TrafficClass) -> Predecessors {
+        let followed: &[TrafficClass] = match chosen {
+            Ordinary => &SHARING,
+            // A group's message may announce a write, but does not wait for writes that are bulk data themselves.
+            Coordination if self.unsent_bytes(Writes) <= PASSED_BYTES_MIN => {
+                &[Writes, Coordination]
+            }
+            _ => &[chosen],
+        };
+        PerClass(TrafficClass::ALL.map(|feed| {
+            let last = followed.iter().filter_map(|&class| self[feed].last_queued[class]).max();
+            last.filter(|_| feed != chosen)
+        }))
+    }
+
+    /// Returns whether the next broadcast of a feed must wait for a broadcast in another feed.
+    pub(super) fn awaits_predecessor(&self, now: Instant, class: TrafficClass) -> bool {
+        self[class].backlog.next_predecessors().is_some_and(|predecessors| {
+            let mut pairs = self.feeds.0.iter().zip(predecessors.0);
+            pairs.any(|(feed, last)| last.is_some_and(|last| feed.is_delivering(now, last)))
+        })
+    }
+
+    // ── Memory and backpressure ─────────────────────────────────────────────────────────────────
+
+    /// Queues a broadcast of a class in the feed `chosen`. Returns `false` and drops the broadcast if all feeds together would
+    /// exceed `bytes_max`.
+    pub(super) fn push(
+        &mut self,
+        chosen: TrafficClass,
+        class: TrafficClass,
+        rumor: Arc<Rumor>,
+        bytes_max: usize,
+    ) -> bool {
+        let sequence = sequence_of(&rumor.id);
+        let queued = QueuedRumor { rumor, class, predecessors: self.find_predecessors(chosen) };
+        let room = bytes_max.saturating_sub(self.needed_bytes() - self[chosen].backlog.bytes());
+        let is_queued = self[chosen].backlog.push(queued, room);
+        if is_queued {
+            self[chosen].last_queued[class] = Some(sequence);
+        }
+        self.trim(bytes_max);
+        is_queued
+    }
+
+    /// Forgets cached broadcasts beyond `bytes_max`. The longest history goes first, so bulk data does not evict small writes.
+    fn trim(&mut self, bytes_max: usize) {
+        if self.bytes() <= bytes_max {
+            return;
+        }
+        let mut classes = TrafficClass::ALL;
+        classes.sort_by_key(|&class| self[class].history.bytes());
+        for class in classes.into_iter().rev() {
+            let excess = self.bytes().saturating_sub(bytes_max);
+            let feed = &mut self[class];
+            let kept = feed.history.bytes().saturating_sub(excess).max(feed.reserved_bytes());
+            feed.history.trim(Instant::ZERO, kept);
+        }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.iter().map(|feed| feed.backlog.bytes() + feed.history.bytes()).sum()
+    }
+
+    /// Bytes of the broadcasts that are unsent, or that a member may still need.
+    pub(super) fn needed_bytes(&self) -> usize {
+        self.iter().map(|feed| feed.backlog.bytes() + feed.reserved_bytes()).sum()
+    }
+
+    /// Returns whether so much is queued that the writers of a class should wait.
+    pub(super) fn is_long(&self, class: TrafficClass) -> bool {
+        let is_long = |class| self.iter().any(|feed| feed.backlog.is_long(class));
+        // A store holds its writes back while their backlog is long, and an announcement would overtake those writes.
+        is_long(class) || class == Ordinary && is_long(Writes)
+    }
+}
