@@ -327,7 +327,6 @@ impl Backlog {
 
     /// Releases a piece that the whole cluster has acknowledged, and adjusts the window.
     pub(super) fn on_done(&mut self, now: Instant, duty: &Duty) {
-        let was_full = self.in_flight >= self.window;
         if duty.is_congested {
             // A piece that was sent before the last reduction cannot show whether that reduction was enough.
             if self.cut_at.is_none_or(|at| duty.began_at >= at) {
@@ -338,12 +337,22 @@ impl Backlog {
                 self.window = (used / 4 * 3).max(WINDOW_MIN);
                 (self.cut_at, self.relaxed_at) = (Some(now), now);
             }
-        } else if was_full {
-            let is_cautious = self.cut_at.is_some_and(|at| now < at + CAUTION_FOR);
-            let growth = if is_cautious { duty.len / 8 } else { duty.len };
-            self.window = (self.window + growth).min(self.window_max);
+        } else {
+            self.window = (self.window + self.growth(now, duty.len)).min(self.window_max);
         }
         self.in_flight -= duty.len;
+    }
+
+    /// Returns the bytes by which the ack of a piece of `len` bytes widens the window.
+    fn growth(&self, now: Instant, len: usize) -> usize {
+        let is_full = self.in_flight >= self.window;
+        if self.cut_at.is_some_and(|at| now < at + CAUTION_FOR) {
+            return if is_full { len / 8 } else { 0 };
+        }
+        // Acks come in batches, and only the first of a batch finds the window full. On a narrow link, the send queues keep
+        // the flight short, so the window never grows beyond twice that flight.
+        let is_needed = self.bytes > 0 && self.in_flight * 2 >= self.window;
+        if is_full || is_needed { len } else { 0 }
     }
 
     /// Lets a reduced window recover while the backlog is empty. Call this at each gossip tick.
@@ -442,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn the_window_grows_only_when_full_and_is_cut_once_per_flight() {
+    fn the_window_grows_when_full_and_is_cut_once_per_flight() {
         let (mut backlog, later) = (Backlog::new(1, WINDOW_MAX), NOW + Duration::from_millis(10));
         finish(&mut backlog, WINDOW_INITIAL - 1, [NOW, NOW], false);
         finish(&mut backlog, WINDOW_INITIAL, [NOW, NOW], false);
@@ -454,6 +463,18 @@ mod tests {
         assert_eq!(backlog.window, 60_100, "growth is cautious after a cut");
         finish(&mut backlog, 80_000, [later, later + CAUTION_FOR], false);
         assert_eq!(backlog.window, 60_900);
+    }
+
+    #[test]
+    fn a_half_used_window_grows_while_pieces_wait_unless_it_was_just_cut() {
+        let mut backlog = Backlog::new(1, WINDOW_MAX);
+        backlog.push(rumor(1, 10), usize::MAX);
+        finish(&mut backlog, WINDOW_INITIAL / 2 - 1, [NOW, NOW], false);
+        finish(&mut backlog, WINDOW_INITIAL / 2, [NOW, NOW], false);
+        assert_eq!(backlog.window, WINDOW_INITIAL + 800);
+        finish(&mut backlog, 80_000, [NOW, NOW], true);
+        finish(&mut backlog, 50_000, [NOW, NOW], false);
+        assert_eq!(backlog.window, 60_000);
     }
 
     #[test]
