@@ -97,6 +97,8 @@ pub(super) struct Backlog {
     in_flight: usize,
     /// The most bytes that were in flight since the flight began, or since the window was last reduced.
     flight_peak: usize,
+    /// The shortest time that the cluster has needed for a piece since the flight began.
+    quickest: Option<Duration>,
     cut_at: Option<Instant>,
     relaxed_at: Instant,
     /// The token bucket for direct copies: the available bytes, and the time of the last refill.
@@ -115,6 +117,7 @@ impl Backlog {
             window_max: WINDOW_MAX.min(window_max),
             in_flight: 0,
             flight_peak: 0,
+            quickest: None,
             cut_at: None,
             relaxed_at: Instant::ZERO,
             direct: (DIRECT_BYTES_MAX, Instant::ZERO),
@@ -327,6 +330,9 @@ impl Backlog {
 
     /// Releases a piece that the whole cluster has acknowledged, and adjusts the window.
     pub(super) fn on_done(&mut self, now: Instant, duty: &Duty) {
+        let took = now.saturating_since(duty.began_at);
+        let quickest = self.quickest.map_or(took, |earlier| earlier.min(took));
+        self.quickest = (self.in_flight > duty.len).then_some(quickest);
         if duty.is_congested {
             // A piece that was sent before the last reduction cannot show whether that reduction was enough.
             if self.cut_at.is_none_or(|at| duty.began_at >= at) {
@@ -338,20 +344,21 @@ impl Backlog {
                 (self.cut_at, self.relaxed_at) = (Some(now), now);
             }
         } else {
-            self.window = (self.window + self.growth(now, duty.len)).min(self.window_max);
+            let growth = self.growth(now, duty.len, took <= quickest * 2);
+            self.window = (self.window + growth).min(self.window_max);
         }
         self.in_flight -= duty.len;
     }
 
     /// Returns the bytes by which the ack of a piece of `len` bytes widens the window.
-    fn growth(&self, now: Instant, len: usize) -> usize {
+    fn growth(&self, now: Instant, len: usize, was_prompt: bool) -> usize {
         let is_full = self.in_flight >= self.window;
         if self.cut_at.is_some_and(|at| now < at + CAUTION_FOR) {
             return if is_full { len / 8 } else { 0 };
         }
-        // Acks come in batches, and only the first of a batch finds the window full. On a narrow link, the send queues keep
-        // the flight short, so the window never grows beyond twice that flight.
-        let is_needed = self.bytes > 0 && self.in_flight * 2 >= self.window;
+        // Acks come in batches, and only the first of a batch finds the window full. The others count only if their pieces
+        // were prompt, because a wider window would just lengthen the queue in which a late piece has waited.
+        let is_needed = was_prompt && self.bytes > 0 && self.in_flight * 2 >= self.window;
         if is_full || is_needed { len } else { 0 }
     }
 
@@ -466,11 +473,12 @@ mod tests {
     }
 
     #[test]
-    fn a_half_used_window_grows_while_pieces_wait_unless_it_was_just_cut() {
+    fn a_half_used_window_grows_while_pieces_wait_unless_they_are_late_or_it_was_just_cut() {
         let mut backlog = Backlog::new(1, WINDOW_MAX);
         backlog.push(rumor(1, 10), usize::MAX);
         finish(&mut backlog, WINDOW_INITIAL / 2 - 1, [NOW, NOW], false);
         finish(&mut backlog, WINDOW_INITIAL / 2, [NOW, NOW], false);
+        finish(&mut backlog, WINDOW_INITIAL - 1, [NOW, NOW + CAUTION_FOR], false);
         assert_eq!(backlog.window, WINDOW_INITIAL + 800);
         finish(&mut backlog, 80_000, [NOW, NOW], true);
         finish(&mut backlog, 50_000, [NOW, NOW], false);
