@@ -1,7 +1,7 @@
 //! The contract of the relay route on ordinary networks.
 
 use rumormill_sim::contract::Trial;
-use rumormill_sim::swarm::{run_sites, run_trial};
+use rumormill_sim::swarm::{run_sites, run_trial, run_zones};
 
 #[test]
 fn broadcasts_keep_their_contract_on_ordinary_networks() {
@@ -14,6 +14,13 @@ fn broadcasts_keep_their_contract_on_ordinary_networks() {
 fn broadcasts_keep_their_contract_between_sites_that_share_lines() {
     let seeds = if crate::is_whole() { 0..10 } else { 0..3 };
     let failures: Vec<_> = seeds.filter_map(|seed| run_sites(seed).err()).collect();
+    assert!(failures.is_empty(), "{failures:#?}");
+}
+
+#[test]
+fn zones_without_lines_carry_most_of_a_link() {
+    let seeds = if crate::is_whole() { 0..6 } else { 0..1 };
+    let failures: Vec<_> = seeds.filter_map(|seed| run_zones(seed).err()).collect();
     assert!(failures.is_empty(), "{failures:#?}");
 }
 

@@ -149,6 +149,9 @@ struct RunArgs {
     /// Run the seed's other trial, whose members are in sites behind shared lines
     #[arg(long, requires = "trial")]
     sites: bool,
+    /// Run the seed's trial of a heavy load in zones without shared lines
+    #[arg(long, requires = "trial", conflicts_with = "sites")]
+    zones: bool,
     /// Number of nodes
     #[arg(long, value_name = "N", value_parser = nodes)]
     nodes: Option<usize>,
@@ -313,7 +316,11 @@ fn run(args: RunArgs) -> ExitCode {
         }
     };
     let (result, mut tracer) = if args.trial {
-        let draw = if args.sites { Trial::draw_sites } else { Trial::draw };
+        let draw = match (args.sites, args.zones) {
+            (true, _) => Trial::draw_sites,
+            (_, true) => Trial::draw_zones,
+            _ => Trial::draw,
+        };
         run_trial(&draw(args.seed), tracer)
     } else {
         run_scenario(&args.scenario(), tracer)

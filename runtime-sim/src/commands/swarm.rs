@@ -15,7 +15,7 @@ use super::{
 };
 use crate::scenario::Class;
 use crate::swarm::{
-    Choice, Failure, Kind, SEEDS_MAX, Tally, run_seed, run_sites, run_trial, shrink,
+    Choice, Failure, Kind, SEEDS_MAX, Tally, run_seed, run_sites, run_trial, run_zones, shrink,
 };
 use crate::trace::Hash;
 
@@ -39,6 +39,8 @@ enum Trials {
     Only,
     /// Every seed runs only its trial with sites behind shared lines
     Sites,
+    /// Every seed runs only its trial with zones and a heavy load
+    Zones,
     /// Every seed runs only its scenario
     None,
 }
@@ -50,6 +52,7 @@ impl Trials {
         match self {
             Self::Only => Some(run_trial),
             Self::Sites => Some(run_sites),
+            Self::Zones => Some(run_zones),
             Self::Some | Self::None => None,
         }
     }

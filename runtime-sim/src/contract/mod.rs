@@ -7,7 +7,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `trial` | the network and the load of a seed, and the bound on the delay that follows from them |
-//! | `sites` | sites behind shared lines, for the trials that have them |
+//! | `sites` | sites behind shared lines, or zones without lines, for the trials that have them |
 //! | `run` | the simulation of a trial |
 //! | `judge` | the record of a run, and the rules that it must obey |
 

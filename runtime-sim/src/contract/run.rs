@@ -82,8 +82,10 @@ impl Trial {
         let running = self.nodes - usize::from(self.trouble == Some(Trouble::Crashed));
         let journals = &world.watch().journals[..running];
         let mut result = judge(&schedule, journals, self.healthy(), self.delay_bound());
-        if let Some(sites) = &self.sites {
-            let suspicions = journals.iter().map(|journal| journal.suspicions).sum();
+        let suspicions = journals.iter().map(|journal| journal.suspicions).sum();
+        if self.sites.is_some() && lines.is_empty() {
+            result = result.and_then(|report| judge_lines(report, suspicions, None));
+        } else if let Some(sites) = &self.sites {
             // Probes cross the lines too. An idle period of the same length is the control that tells their share.
             let after = carried(&world);
             world.run_for(WRITING_MAX + SETTLING);

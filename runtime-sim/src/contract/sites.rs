@@ -1,4 +1,4 @@
-//! Sites whose members share narrow lines to the other sites, and the bytes that must cross those lines.
+//! Sites whose members may share narrow lines to the other sites, and the bytes that must cross those lines.
 
 use core::fmt;
 use core::time::Duration;
@@ -16,7 +16,7 @@ const MEMBERS_MAX: usize = 28;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Sites {
     sizes: Vec<usize>,
-    /// The bandwidth of each site's lines, in bytes per second.
+    /// The bandwidth of each site's lines, in bytes per second. It is empty if there are no lines.
     rates: Vec<u64>,
     /// Time in milliseconds that a line needs to empty its full buffer.
     buffer_ms: u64,
@@ -47,6 +47,19 @@ impl Sites {
         }
     }
 
+    /// Draws the zones of one cloud region, between which only the members' own links limit the traffic.
+    pub(super) fn draw_zones(rng: &mut Chance) -> Self {
+        let count = *rng.pick(&[2, 3, 3, 3, 4]);
+        Self {
+            sizes: (0..count).map(|_| *rng.pick(&[1, 2, 2, 2, 3, 4])).collect(),
+            rates: Vec::new(),
+            buffer_ms: 0,
+            distance: Duration::from_micros(*rng.pick(&[0, 500, 2_000])),
+            has_single_exits: false,
+            has_zones: true,
+        }
+    }
+
     pub(super) fn members(&self) -> usize {
         self.sizes.iter().sum()
     }
@@ -56,10 +69,10 @@ impl Sites {
         self.sizes.len() as u64 - 1
     }
 
-    /// The bytes of payloads per second that fill the narrowest line, whichever member writes them.
-    pub(super) fn capacity(&self) -> u64 {
-        let narrowest = self.rates.iter().copied().min().unwrap_or_default();
-        narrowest / if self.has_single_exits { self.crossings() } else { 1 }
+    /// The bytes of payloads per second that fill the narrowest line, whichever member writes them. `None` without lines.
+    pub(super) fn capacity(&self) -> Option<u64> {
+        let narrowest = self.rates.iter().copied().min()?;
+        Some(narrowest / if self.has_single_exits { self.crossings() } else { 1 })
     }
 
     fn site_of(&self, member: usize) -> usize {
@@ -114,6 +127,9 @@ impl fmt::Display for Sites {
             if self.has_single_exits { "out of each site" } else { "for each pair of sites" };
         let mbits: Vec<_> = self.rates.iter().map(|rate| rate / 125_000).collect();
         writeln!(f, "sites       = {:?}, {:?} apart, {zones} zones", self.sizes, self.distance)?;
+        if self.rates.is_empty() {
+            return Ok(());
+        }
         writeln!(f, "lines       = one {kind}, {mbits:?} Mbit/s, buffers of {} ms", self.buffer_ms)
     }
 }

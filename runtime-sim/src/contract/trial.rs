@@ -138,6 +138,28 @@ impl Trial {
         }
     }
 
+    /// Draws a trial in which healthy members are in nearby zones without any shared line.
+    ///
+    /// The payloads fill most of a link. If the zones cost throughput, the writers thus fall behind their schedule.
+    #[must_use]
+    pub fn draw_zones(seed: u64) -> Self {
+        let rng = &mut Chance::child(seed, Part::Bulk);
+        let sites = Sites::draw_zones(rng);
+        let nodes = sites.members();
+        Self {
+            nodes,
+            jitter: Duration::ZERO,
+            bytes_per_second: 125_000 * *rng.pick(&[5, 10, 20]),
+            sites: Some(sites),
+            detour: Duration::ZERO,
+            rerouted: None,
+            payload_len: *rng.pick(&[5_000, 20_000, 200_000]),
+            writers: (0..*rng.pick(&[1, 1, 1, 2])).map(|_| rng.index_below(nodes)).collect(),
+            load_percent: 70,
+            ..Self::draw_sites(seed)
+        }
+    }
+
     /// Returns the number of healthy members, which have the lowest indexes.
     pub(super) fn healthy(&self) -> usize {
         self.nodes - usize::from(self.trouble.is_some())
@@ -152,8 +174,8 @@ impl Trial {
     /// Returns the time that the narrowest link needs for a broadcast.
     fn transmission(&self) -> Duration {
         // The members of a small site cannot share the work of several lines well, so half of an uplink is left for that.
-        let of_sites = |sites: &Sites| sites.capacity().min(self.bytes_per_second / 2);
-        let rate = self.sites.as_ref().map_or(self.bytes_per_second, of_sites);
+        let of_lines = self.sites.as_ref().and_then(Sites::capacity);
+        let rate = of_lines.map_or(self.bytes_per_second, |it| it.min(self.bytes_per_second / 2));
         Duration::from_micros((self.payload_len as u64 + OVERHEAD) * 1_000_000 / rate)
     }
 
