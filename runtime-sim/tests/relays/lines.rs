@@ -1,13 +1,13 @@
-//! Two sites with fast local networks, which one narrow line joins.
+//! Two sites with fast local networks, which one narrow line joins, and zones whose lines may be wide.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
-use rumormill::Config;
+use rumormill::{Config, Zone};
 use rumormill_sim::{Bandwidth, Latency, LineId, Link, Network};
 
-use super::{assert_delivered, time_to_all};
+use super::{assert_delivered, local, time_to_all};
 use crate::trees::cast::{CHANNEL, Cast, MS, SECOND, id, seeds};
 
 /// The line carries 2 Mbit/s, and buffers a second of that.
@@ -114,4 +114,39 @@ fn a_site_that_was_cut_off_fetches_one_copy_for_all_its_members() {
         let percent = (cast.world.line_bytes(line) - before) * 100 / (said.len() as u64 * 20_000);
         assert!(percent < 150, "seed {seed}: {percent} % of the payloads");
     }
+}
+
+/// Returns three zones of two members with 8 Mbit/s each, and the line out of the last zone, which carries `exit` bytes a second.
+fn zones(exit: u64) -> (Cast, LineId) {
+    let link = |bytes_per_second| Bandwidth { bytes_per_second, queue_bytes_max: 100_000 };
+    let mut cast = local(0, 6, |index, config| {
+        config.zone = Some(Zone::named(&format!("zone-{}", index / 2)));
+    });
+    let ids: Vec<_> = (0..6).map(id).collect();
+    for &member in &ids {
+        cast.world.set_bandwidth(member, Some(link(1_000_000)));
+    }
+    let line = cast.world.add_line(&ids[4..], &ids[..4], link(exit));
+    cast.run(20 * SECOND);
+    (cast, line)
+}
+
+#[test]
+fn other_zones_help_a_small_zone_only_under_a_heavy_load() {
+    let (mut cast, exit) = zones(100_000_000);
+    let before = cast.world.line_bytes(exit);
+    let light = write(&mut cast, 100 * MS, 2 * SECOND);
+    let carried = cast.world.line_bytes(exit) - before;
+    assert!(carried < light.len() as u64 * 2_000, "{carried} bytes are more than acks");
+    let heavy = write(&mut cast, 10 * MS, 3 * SECOND);
+    assert!(heavy.len() >= 120, "{} of the 150 payloads that fill a link", heavy.len());
+    assert_delivered(&mut cast, SECOND, heavy);
+}
+
+#[test]
+fn a_zone_with_a_narrow_way_out_does_not_hold_up_the_pieces_of_another() {
+    let (mut cast, _) = zones(100_000);
+    let said = write(&mut cast, 10 * MS, 5 * SECOND);
+    assert!(said.len() >= 100, "{} payloads", said.len());
+    assert_delivered(&mut cast, SECOND, said);
 }

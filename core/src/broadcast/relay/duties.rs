@@ -87,6 +87,8 @@ pub(super) struct Duty {
     pub(super) skipped: Vec<u32>,
     /// Whether the duty answers a request for replays, and so gives way when its recipient is owed something.
     pub(super) is_replay: bool,
+    /// The region of the first delegate, if this node has delegated the piece.
+    pub(super) delegated_into: Option<u8>,
 }
 
 impl Duty {

@@ -19,12 +19,15 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use super::anchors::RADIUS;
 use super::duties::{Duties, Duty, DutyId, Task};
 use super::fragment::{Fragment, message_room};
 use super::layout::{Layout, Spans};
 use super::peers::Fitness;
 use super::transport::{Outcome, Transport};
+use super::zones::ZoneLoads;
 use crate::context::Context;
+use crate::hash::mix;
 use crate::membership::Membership;
 use crate::membership::member::{MemberId, MemberState};
 use crate::membership::table::Table;
@@ -64,6 +67,10 @@ const CENTRAL_CANDIDATES: usize = 256;
 /// after a single timeout.
 const FAILURES_MAX: u8 = 10;
 
+/// Number of local delegates that suffice for each region beyond the second. Among r regions, m local delegates carry
+/// m / (m + r − 2) of an uplink, which is then eight ninths.
+const DELEGATES_PER_REGION: usize = 8;
+
 /// The recipients of a piece that this node has to pass on.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
@@ -92,6 +99,11 @@ pub(super) struct Forwarder {
     my_region: u8,
     /// The regions with their member counts. This node's region is first, and the others follow by distance.
     regions: Vec<(u8, usize)>,
+    /// Whether all regions are nearby zones, and this node's zone has too few delegates to carry a full uplink.
+    lacks_delegates: bool,
+    zone_loads: ZoneLoads,
+    /// The zone that gets the delegated pieces of the present turn, if the local delegates need help.
+    zone_of_turn: Option<u8>,
     /// A counter that rotates the choice of relays, so that all members share the load.
     turn: u32,
     /// Duties that have been finished, and wait to be reported.
@@ -112,6 +124,9 @@ impl Forwarder {
             my_key: 0,
             my_region: 0,
             regions: Vec::new(),
+            lacks_delegates: false,
+            zone_loads: ZoneLoads::default(),
+            zone_of_turn: None,
             turn: first_turn.into(),
             finished: Vec::new(),
             turn_bytes: 0,
@@ -145,6 +160,14 @@ impl Forwarder {
         self.regions.sort_by_key(|&(region, _)| {
             (region != self.my_region, distances.get(&region).copied().unwrap_or(Duration::MAX))
         });
+        let is_near =
+            |(region, _): &(u8, _)| distances.get(region).is_some_and(|&rtt| rtt <= RADIUS);
+        self.lacks_delegates =
+            self.regions.split_first().is_some_and(|(&(first, local), others)| {
+                first == self.my_region
+                    && local < DELEGATES_PER_REGION * others.len().saturating_sub(1)
+                    && others.iter().all(is_near)
+            });
     }
 
     /// Number of regions, this node's included.
@@ -159,6 +182,7 @@ impl Forwarder {
     /// Runs the work of a gossip tick.
     pub(super) fn on_tick(&mut self, cx: &Context, table: &Table) {
         self.duties.expire(cx.now);
+        self.zone_loads.expire(cx.now);
         for region in self.transport.on_tick(cx.now, table) {
             let spans = self.layout.whole_region(region, 0).into_iter();
             for member in spans.flat_map(|span| self.layout.members(span)) {
@@ -191,8 +215,15 @@ impl Forwarder {
         {
             self.turn_bytes = len;
             self.turn = self.turn.wrapping_add(1);
+            self.zone_of_turn = self.choose_zone(len);
         }
         self.turn as usize
+    }
+
+    fn choose_zone(&self, len: usize) -> Option<u8> {
+        let neighbor = self.layout.member_of(self.my_region, 0).filter(|_| self.lacks_delegates)?;
+        let zones = self.regions.iter().map(|&(region, _)| region);
+        self.zone_loads.choose(zones, len, |zone| self.transport.peers.is_line_late(zone, neighbor))
     }
 
     // ── Planning ────────────────────────────────────────────────────────────────────────────────
@@ -335,6 +366,13 @@ impl Forwarder {
                     .filter(|_| task.failures < FAILURES_MAX / 2)
                 {
                     Some(relay) => {
+                        if let Some((duty, record)) =
+                            self.duties.get_open(task.duty).zip(table.get(relay))
+                            && duty.delegated_into.is_none()
+                        {
+                            duty.delegated_into = Some(record.place().region);
+                            self.zone_loads.on_delegated(record.place().region, duty.len);
+                        }
                         self.send(cx, table, relay, Task { has_other_relays: true, ..task });
                     }
                     None => {
@@ -516,11 +554,26 @@ impl Forwarder {
         let is_free = |&member: &MemberId| {
             self.fitness(cx, table, member) == Fitness::Good && !self.transport.is_blocked(member)
         };
-        let may_stay_local = self.transport.lines.has_nearer_members && regions <= FLAT_MAX;
+        // Too few local delegates slow this node down before they report that they are busy.
+        let needs_help = self.lacks_delegates && self.transport.bbr().is_full();
+        let may_stay_local =
+            self.transport.lines.has_nearer_members && regions <= FLAT_MAX && !needs_help;
         let local = may_stay_local.then(|| self.choose_nearby(cx, table, 1, failed));
+        let in_quickest_zone = || {
+            // The zones often alternate in a fixed order, so the plain turn would always select the same member of a zone.
+            let span = self
+                .layout
+                .whole_region(self.zone_of_turn?, (mix(self.turn.into()) >> 48) as usize)?;
+            let (fitness, member) = self.fittest(
+                cx,
+                table,
+                self.layout.members(span).filter(|&it| Some(it) != failed),
+            )?;
+            (fitness < Fitness::Unreliable && !self.transport.is_blocked(member)).then_some(member)
+        };
         // A delegate sends a copy to every region. To keep up with one origin, there must be as many delegates as regions.
         let wider = || self.choose_nearby(cx, table, regions.max(FLAT_MAX), failed);
-        local.flatten().filter(is_free).or_else(wider)
+        local.flatten().filter(is_free).or_else(in_quickest_zone).or_else(wider)
     }
 
     /// Chooses a member, round-robin, from the nearest regions that together have at least `wanted` members.
@@ -598,7 +651,16 @@ impl Forwarder {
     }
 
     fn end_task(&mut self, cx: &Context, id: DutyId) {
-        self.finished.extend(self.duties.end_task(cx.now, id).map(|duty| (id, duty)));
+        let Some(duty) = self.duties.end_task(cx.now, id) else { return };
+        if let Some(region) = duty.delegated_into {
+            self.zone_loads.on_finished(
+                cx.now,
+                region,
+                duty.len,
+                cx.now.saturating_since(duty.began_at),
+            );
+        }
+        self.finished.push((id, duty));
     }
 }
 

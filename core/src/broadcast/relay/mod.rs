@@ -31,6 +31,7 @@
 //! | `arrivals` | received pieces: storing, relaying and acknowledging them |
 //! | `layout` | the members, sorted by region and key |
 //! | `forwarder`, `duties` | the choice of relays, and the progress of each duty |
+//! | `zones` | the choice among the delegates of nearby zones |
 //! | `transport`, `copies`, `lanes` | acks and retransmissions, the unfinished copies, and the send queues |
 //! | `peers` | the path to each peer, and the fitness of each peer as a relay |
 //! | `bbr`, `lines` | congestion control for one bottleneck, and the controllers for other regions |
@@ -75,6 +76,7 @@ mod transport;
 mod uplink;
 mod wants;
 mod witness;
+mod zones;
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -105,7 +107,6 @@ use origin::DrainCounts;
 use own_feeds::OwnFeeds;
 use repair::Requests;
 
-use feed_times::ActivePeriod;
 use reassembly::Reassembly;
 use regions::Regions;
 use sequencer::Sequencer;

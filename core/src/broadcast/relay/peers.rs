@@ -366,6 +366,12 @@ impl Peers {
         self.farthest.unwrap_or(RTT_UNKNOWN) + self.common.excess.bound() + MARGIN
     }
 
+    /// Returns whether the acks from behind a line are much later than those of `neighbor`, who is not behind any line.
+    pub(super) fn is_line_late(&self, line: LineId, neighbor: MemberId) -> bool {
+        let both = self.by_line.get(&line).zip(self.by_member.get(&neighbor));
+        both.is_some_and(|(line, peer)| line.excess.mean > late_beyond(peer.excess.mean))
+    }
+
     /// Returns whether many datagrams to all peers are lost, which suggests a fault of this node's own link.
     pub(super) const fn are_lossy(&self) -> bool {
         self.common.loss > HEAVY_LOSS
