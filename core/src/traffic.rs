@@ -13,8 +13,8 @@ use crate::identity::Channel;
 #[non_exhaustive]
 #[doc(alias("priority", "qos"))]
 pub enum TrafficClass {
-    /// The default for the application's channels and for requests. Such a broadcast stays behind all earlier ones except
-    /// those of `Bulk`, because it may announce a write.
+    /// The default for the application's channels and for requests. Such a broadcast also stays behind earlier `Writes`,
+    /// because it may announce one of them.
     #[default]
     Ordinary,
     /// The writes of maps and stores. Their broadcasts pass a long backlog of other classes.
@@ -27,7 +27,9 @@ pub enum TrafficClass {
 
 impl TrafficClass {
     pub(crate) const COUNT: usize = 4;
-    pub(crate) const ALL: [Self; Self::COUNT] =
+    /// All classes, for runtimes that watch the backlog of each.
+    #[doc(hidden)]
+    pub const ALL: [Self; Self::COUNT] =
         [Self::Ordinary, Self::Writes, Self::Coordination, Self::Bulk];
 
     /// Returns the fixed class of a reserved channel, or `None` for a channel of the application.
@@ -42,7 +44,7 @@ impl TrafficClass {
 }
 
 /// One value for each class of traffic.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PerClass<T>(pub(crate) [T; TrafficClass::COUNT]);
 
 impl<T> core::ops::Index<TrafficClass> for PerClass<T> {

@@ -51,7 +51,8 @@ pub trait App {
     /// Reports that a node is no longer [backlogged](Node::is_backlogged), so the application may broadcast again.
     ///
     /// An application with many messages should stop broadcasting while the node is backlogged. It can continue here,
-    /// or in [`on_turn`](Self::on_turn), which the loop calls again right afterwards.
+    /// or in [`on_turn`](Self::on_turn), which the loop calls again right afterwards. If the node sends in several
+    /// [classes](rumormill::TrafficClass), this method runs for the backlog of each, so ask [`Node::is_backlogged_for`].
     ///
     /// ```
     /// use std::collections::VecDeque;

@@ -45,8 +45,8 @@ pub(crate) struct NodeIo<S = UdpSocket> {
     wake_at: Option<Instant>,
     /// Whether the node was called since its output was last polled.
     is_dirty: bool,
-    /// Whether the node has been backlogged since the application was last told that the backlog has cleared.
-    was_backlogged: bool,
+    /// One bit for each class of traffic that has been backlogged since the last report.
+    backlogged_classes: u8,
     /// Whether the node has left its cluster.
     pub(crate) has_left: bool,
 }
@@ -125,7 +125,7 @@ impl<S: DatagramSocket> NodeIo<S> {
             connections: BTreeMap::new(),
             wake_at: None,
             is_dirty: true,
-            was_backlogged: false,
+            backlogged_classes: 0,
             has_left: false,
         }
     }
@@ -150,13 +150,21 @@ impl<S: DatagramSocket> NodeIo<S> {
 
     fn on_called(&mut self) {
         self.is_dirty = true;
-        self.was_backlogged |= self.node.is_backlogged();
+        self.backlogged_classes |= self.find_backlogged_classes();
     }
 
-    /// Returns `true` once after each backlog of the node, when the backlog has cleared.
+    fn find_backlogged_classes(&self) -> u8 {
+        if !self.node.is_backlogged() {
+            return 0;
+        }
+        let classes = rumormill::TrafficClass::ALL.into_iter();
+        classes.fold(0, |bits, class| bits << 1 | u8::from(self.node.is_backlogged_for(class)))
+    }
+
+    /// Returns `true` once after each backlog of a class, when that backlog has cleared.
     pub(crate) fn take_backlog_cleared(&mut self) -> bool {
-        let is_backlogged = self.node.is_backlogged();
-        std::mem::replace(&mut self.was_backlogged, is_backlogged) && !is_backlogged
+        let classes = self.find_backlogged_classes();
+        std::mem::replace(&mut self.backlogged_classes, classes) & !classes != 0
     }
 
     /// Returns whether the loop should poll this node's output now. That is the case if the node has been called since

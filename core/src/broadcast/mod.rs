@@ -215,13 +215,14 @@ impl Broadcast {
         self.replays.contains(id)
     }
 
-    /// Returns whether the application should pause broadcasting, because too much unsent data is queued.
-    pub(crate) fn is_backlogged(&self, class: TrafficClass) -> bool {
+    /// Returns whether the application should pause broadcasting, because too much unsent data is queued. `None` asks
+    /// about any class.
+    pub(crate) fn is_backlogged(&self, class: Option<TrafficClass>) -> bool {
         self.window.is_full() || self.relay.as_ref().is_some_and(|route| route.is_backlogged(class))
     }
 
     /// Returns whether even writers that have a repair of their own should pause.
-    pub(crate) fn is_congested(&self, class: TrafficClass) -> bool {
+    pub(crate) fn is_congested(&self, class: Option<TrafficClass>) -> bool {
         self.relay
             .as_ref()
             .is_some_and(|route| route.is_backlogged(class) && !route.awaits_unreachable())

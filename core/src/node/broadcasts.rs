@@ -149,14 +149,14 @@ impl Node {
     #[must_use]
     #[doc(alias("backpressure"))]
     pub fn is_backlogged(&self) -> bool {
-        TrafficClass::ALL.into_iter().any(|class| self.is_backlogged_for(class))
+        self.broadcast.is_backlogged(None)
     }
 
     /// Returns whether the writers of one class should wait. [`is_backlogged`](Self::is_backlogged) is true if those of any
     /// class should, so a program that has set bulk data apart must ask this method instead.
     #[must_use]
     pub fn is_backlogged_for(&self, class: TrafficClass) -> bool {
-        self.broadcast.is_backlogged(class)
+        self.broadcast.is_backlogged(Some(class))
     }
 
     /// Returns whether this node is [backlogged](Self::is_backlogged) because the network itself is the limit.
@@ -166,13 +166,13 @@ impl Node {
     /// answer. Only the relay route detects congestion.
     #[must_use]
     pub fn is_congested(&self) -> bool {
-        TrafficClass::ALL.into_iter().any(|class| self.is_congested_for(class))
+        self.broadcast.is_congested(None)
     }
 
     /// Like [`is_congested`](Self::is_congested), for the writers of one class.
     #[must_use]
     pub fn is_congested_for(&self, class: TrafficClass) -> bool {
-        self.broadcast.is_congested(class)
+        self.broadcast.is_congested(Some(class))
     }
 
     /// Returns whether the relay route is still delivering a broadcast of this node, so that a layer with a repair of its own

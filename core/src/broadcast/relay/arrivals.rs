@@ -121,7 +121,7 @@ impl RelayRoute {
         // When another relay fails, this node may be asked to relay a piece that it already has. The archive limits
         // such repeats, so that a replayed datagram cannot trigger unlimited copies.
         let is_allowed = !is_known
-            || self.own.iter().any(|feed| feed.backlog.is_sending(piece.position))
+            || self.own.iter().any(|feed| feed.is_sending(piece.position))
             || self.archive.allow_repeat(piece.position, piece.data.payload.len());
         if !is_allowed
             && Duration::from_millis(piece.data.age_ms.into()) >= cx.params.payload_cache_for

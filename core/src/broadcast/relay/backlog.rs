@@ -12,6 +12,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use smallvec::SmallVec;
+
 use super::duties::Duty;
 use super::fragment::{Fragment, message_room};
 use super::{rumor_cost, sequence_of};
@@ -54,7 +56,7 @@ const SERIALS_MAX: u32 = u32::MAX - (1 << 28);
 /// For each other feed of this node, the sequence number of the last broadcast that must not be overtaken.
 pub(super) type Predecessors = PerClass<Option<u64>>;
 
-/// A broadcast of which no piece has been sent.
+/// A broadcast that has not been sent completely.
 #[derive(Debug)]
 pub(super) struct QueuedRumor {
     pub(super) rumor: Arc<Rumor>,
@@ -65,8 +67,7 @@ pub(super) struct QueuedRumor {
 /// The broadcast whose pieces are being sent.
 #[derive(Debug)]
 struct Current {
-    class: TrafficClass,
-    rumor: Arc<Rumor>,
+    queued: QueuedRumor,
     position: Position,
     /// Number of bytes that have been sent.
     sent: usize,
@@ -77,8 +78,9 @@ struct Current {
 pub(super) struct OwnPiece {
     pub(super) fragment: Fragment,
     pub(super) position: Position,
-    /// The whole broadcast, if this is its last piece.
-    pub(super) completes: Option<Arc<Rumor>>,
+    /// The broadcasts of which this is the last piece. They have consecutive serials, and the same predecessors.
+    pub(super) completes: SmallVec<[Arc<Rumor>; 1]>,
+    pub(super) predecessors: Predecessors,
 }
 
 /// This node's unsent broadcasts, and the state of its window.
@@ -143,7 +145,7 @@ impl Backlog {
     }
 
     pub(super) fn unsent_bytes_of(&self, class: TrafficClass) -> usize {
-        let current = self.current.as_ref().filter(|current| current.class == class);
+        let current = self.current.as_ref().filter(|current| current.queued.class == class);
         self.class_bytes[class] - current.map_or(0, |current| current.sent)
     }
 
@@ -153,7 +155,7 @@ impl Backlog {
 
     /// Returns the oldest broadcast that has not been sent completely.
     pub(super) fn oldest(&self) -> Option<&Rumor> {
-        let current = self.current.as_ref().map(|current| &*current.rumor);
+        let current = self.current.as_ref().map(|current| &*current.queued.rumor);
         current.or_else(|| Some(&*self.queue.front()?.rumor))
     }
 
@@ -161,11 +163,6 @@ impl Backlog {
     pub(super) fn has_sequence(&self, sequence: u64) -> bool {
         self.oldest().is_some_and(|rumor| sequence_of(&rumor.id) == sequence)
             || self.queue.binary_search_by_key(&sequence, |it| sequence_of(&it.rumor.id)).is_ok()
-    }
-
-    /// Returns the predecessors of the next piece, if that piece begins a broadcast.
-    pub(super) fn next_predecessors(&self) -> Option<&Predecessors> {
-        self.queue.front().filter(|_| self.current.is_none()).map(|next| &next.predecessors)
     }
 
     fn release(&mut self, class: TrafficClass, rumor: &Rumor) {
@@ -240,7 +237,7 @@ impl Backlog {
 
     /// Iterates over the broadcasts that have not been sent completely.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Rumor> {
-        let current = self.current.iter().map(|current| &current.rumor);
+        let current = self.current.iter().map(|current| &current.queued.rumor);
         self.queue.iter().map(|queued| &queued.rumor).chain(current).map(|rumor| &**rumor)
     }
 
@@ -280,15 +277,15 @@ impl Backlog {
 
     /// Takes the next piece. The piece counts against the window until [`on_done`](Self::on_done) is called.
     pub(super) fn pop_piece(&mut self, cx: &Context) -> Option<OwnPiece> {
-        let Current { class, rumor, position, sent } = match self.current.take() {
+        let Current { queued, position, sent } = match self.current.take() {
             Some(current) => current,
             None => {
-                let QueuedRumor { rumor, class, .. } = self.queue.pop_front()?;
-                Current { class, rumor, position: self.take_position(), sent: 0 }
+                Current { queued: self.queue.pop_front()?, position: self.take_position(), sent: 0 }
             }
         };
-        let Some(whole) = Fragment::whole(&rumor, position, cx.now) else {
-            self.release(class, &rumor);
+        let QueuedRumor { ref rumor, class, predecessors } = queued;
+        let Some(whole) = Fragment::whole(rumor, position, cx.now) else {
+            self.release(class, rumor);
             return None;
         };
         // The pieces get equal lengths, so that their relays share the load evenly.
@@ -300,12 +297,14 @@ impl Backlog {
         let earlier_peak = if self.in_flight == 0 { 0 } else { self.flight_peak };
         self.in_flight += fragment.wire_len();
         self.flight_peak = earlier_peak.max(self.in_flight);
+        let mut completes = SmallVec::new();
         if end < rumor.payload.len() {
-            self.current = Some(Current { class, rumor, position, sent: end });
-            return Some(OwnPiece { fragment, position, completes: None });
+            self.current = Some(Current { queued, position, sent: end });
+        } else {
+            self.release(class, rumor);
+            completes.push(queued.rumor);
         }
-        self.release(class, &rumor);
-        Some(OwnPiece { fragment, position, completes: Some(rumor) })
+        Some(OwnPiece { fragment, position, completes, predecessors })
     }
 
     /// Takes `copies` of a piece of `len` bytes from the token bucket for direct copies. Returns `false` unless the
@@ -407,8 +406,8 @@ mod tests {
         let (mut backlog, cx) = (Backlog::new(1, WINDOW_MAX), Context::sample());
         backlog.push(rumor(1, 3_000), usize::MAX);
         let mut pieces = Vec::new();
-        while let Some(OwnPiece { fragment, position, completes }) = backlog.pop_piece(&cx) {
-            let is_sending = completes.is_none();
+        while let Some(OwnPiece { fragment, position, completes, .. }) = backlog.pop_piece(&cx) {
+            let is_sending = completes.is_empty();
             assert_eq!(
                 (backlog.is_sending(position), backlog.has_sendable(0)),
                 (is_sending, is_sending)

@@ -90,66 +90,88 @@ impl RelayRoute {
 
     /// Returns the next feed that has a piece, and room for that piece in its window and in the send queues.
     ///
-    /// If a feed has no piece in flight, it sends one even if the queues are long, so that relaying cannot starve local
+    /// If a feed has no piece under way, it sends one even if the queues are long, so that relaying cannot starve local
     /// writers.
     fn find_sendable(&self, cx: &Context, table: &Table) -> Option<TrafficClass> {
         let transport = &self.forwarder.transport;
-        self.own.turns().filter(|&class| self.own[class].backlog.bytes() > 0).find(|&class| {
+        self.own.turns().find(|&class| {
             let feed = &self.own[class];
             // Pieces that wait for the line of a few members do not count against the window, or they would delay all others.
-            feed.backlog.has_sendable(transport.waiting_for_a_line())
+            let has_new_piece = feed.backlog.bytes() > 0
+                && feed.backlog.has_sendable(transport.waiting_for_a_line())
                 && !self.is_cut_off()
-                && !feed.audience.is_mostly_behind()
+                && !feed.audience.is_mostly_behind();
+            (has_new_piece || self.own.has_due_piece(cx.now, class))
                 && transport.len() < COPIES_MAX
-                && (!feed.backlog.has_in_flight()
+                && (self.forwarder.duties.first_own_serial(class).is_none()
                     || self.own.is_light(class)
                     || !self.must_hold_back(cx, table))
-                && !self.own.awaits_predecessor(cx.now, class)
         })
     }
 
-    /// Sends pieces from the backlogs, which take turns, for as long as any of them may send.
+    /// Sends pieces from the feeds, which take turns, for as long as any of them may send.
     pub(super) fn send_own_pieces(&mut self, cx: &mut Context, table: &Table) {
-        while let Some(class) = self.find_sendable(cx, table)
-            && let Some(OwnPiece { mut fragment, position, completes }) =
-                self.own[class].backlog.pop_piece(cx)
-        {
+        while let Some(class) = self.find_sendable(cx, table) {
             self.own.last_served = class;
-            fragment.is_urgent =
-                fragment.offset == 0 && completes.is_some() && self.own.is_light(class);
-            let Position { serial, .. } = position;
-            fragment.unsettled =
-                u16::try_from(serial - self.own[class].settled).unwrap_or(u16::MAX);
-            let id = DutyId::Own { class, serial, offset: fragment.offset };
-            let len = fragment.wire_len();
-            let plan = self.forwarder.plan_own(len);
-            let capacity_in = |time| self.forwarder.transport.capacity_in(time);
-            // Sending directly to all regions saves a hop, but costs the origin several copies. If the origin has no
-            // budget for them, it delegates the piece to one nearby member.
-            if plan.len() <= 1
-                || self.forwarder.transport.bbr().is_lightly_loaded()
-                    && self.own[class].backlog.spend_direct(
-                        cx.now,
-                        plan.len(),
-                        len,
-                        fragment.total as usize,
-                        capacity_in,
-                    )
-            {
-                self.forwarder.serve(cx, table, id, fragment, plan);
-            } else if let Some(plan) = self.forwarder.plan_crossings() {
-                self.forwarder.serve(cx, table, id, fragment, plan);
-            } else {
-                self.forwarder.delegate(cx, table, id, fragment);
+            if let Some(piece) = self.take_own_piece(cx, class) {
+                self.dispatch_own_piece(cx, table, class, piece);
+                self.settle(cx, table);
             }
-            if let Some(rumor) = completes {
-                if self.member_since.is_some() {
-                    ActivePeriod::extend(&mut self.own[class].period, serial, rumor.received_at);
-                }
-                self.own[class].history.push(cx.now, serial, Arc::clone(&rumor));
-                self.archive.insert(position, rumor, cx.now, self.bytes_max);
+        }
+    }
+
+    /// Takes the next piece of a feed. Returns `None` if that piece has to be withheld.
+    fn take_own_piece(&mut self, cx: &Context, class: TrafficClass) -> Option<OwnPiece> {
+        if self.own.has_due_piece(cx.now, class) {
+            return self.own[class].withheld.pop_front();
+        }
+        let feed = &mut self.own[class];
+        let piece = feed.backlog.pop_piece(cx)?;
+        for (rumor, serial) in piece.completes.iter().zip(piece.position.serial..) {
+            if self.member_since.is_some() {
+                ActivePeriod::extend(&mut feed.period, serial, rumor.received_at);
             }
-            self.settle(cx, table);
+            feed.history.push(cx.now, serial, Arc::clone(rumor));
+        }
+        if piece.completes.is_empty()
+            || feed.withheld.is_empty() && !self.own.must_wait(cx.now, &piece)
+        {
+            return Some(piece);
+        }
+        self.own[class].withheld.push_back(piece);
+        None
+    }
+
+    /// Chooses the first hops of an own piece, and queues its copies.
+    fn dispatch_own_piece(
+        &mut self,
+        cx: &mut Context,
+        table: &Table,
+        class: TrafficClass,
+        piece: OwnPiece,
+    ) {
+        let OwnPiece { mut fragment, position: Position { feed, serial }, completes, .. } = piece;
+        fragment.is_urgent =
+            fragment.offset == 0 && !completes.is_empty() && self.own.is_light(class);
+        fragment.unsettled = u16::try_from(serial - self.own[class].settled).unwrap_or(u16::MAX);
+        let id = DutyId::Own { class, serial, offset: fragment.offset };
+        let (len, total) = (fragment.wire_len(), fragment.total as usize);
+        let plan = self.forwarder.plan_own(len);
+        let capacity_in = |time| self.forwarder.transport.capacity_in(time);
+        // Sending directly to all regions saves a hop, but costs the origin several copies. If the origin has no
+        // budget for them, it delegates the piece to one nearby member.
+        if plan.len() <= 1
+            || self.forwarder.transport.bbr().is_lightly_loaded()
+                && self.own[class].backlog.spend_direct(cx.now, plan.len(), len, total, capacity_in)
+        {
+            self.forwarder.serve(cx, table, id, fragment, plan);
+        } else if let Some(plan) = self.forwarder.plan_crossings() {
+            self.forwarder.serve(cx, table, id, fragment, plan);
+        } else {
+            self.forwarder.delegate(cx, table, id, fragment);
+        }
+        for (rumor, serial) in completes.into_iter().zip(serial..) {
+            self.archive.insert(Position { feed, serial }, rumor, cx.now, self.bytes_max);
         }
     }
 
@@ -188,7 +210,7 @@ impl RelayRoute {
     pub(super) fn update_pin(&mut self, now: Instant, class: TrafficClass) {
         let feed = &mut self.own[class];
         let in_flight = self.forwarder.duties.first_own_serial(class);
-        feed.settled = in_flight.unwrap_or_else(|| feed.backlog.first_unsent());
+        feed.settled = in_flight.unwrap_or(u32::MAX).min(feed.first_unsent());
         feed.history.pin(now, feed.audience.awaited_from().unwrap_or(u32::MAX).min(feed.settled));
     }
 
@@ -215,15 +237,15 @@ impl RelayRoute {
         self.own.needed_bytes() + self.payload_max() + RUMOR_OVERHEAD > self.bytes_max
     }
 
-    /// Returns whether the writers of a class should wait.
-    pub(in crate::broadcast) fn is_backlogged(&self, class: TrafficClass) -> bool {
+    /// Returns whether the writers of a class should wait. `None` asks about any class.
+    pub(in crate::broadcast) fn is_backlogged(&self, class: Option<TrafficClass>) -> bool {
         // A short backlog keeps the latency low. While nothing can be sent, a wait would gain nothing.
         self.own.is_long(class) && !(self.is_outage && self.is_cut_off()) || self.is_full()
     }
 
     /// Returns whether writers wait for members that do not answer.
     pub(in crate::broadcast) fn awaits_unreachable(&self) -> bool {
-        self.is_cut_off() && TrafficClass::ALL.into_iter().any(|class| self.is_backlogged(class))
+        self.is_cut_off() && self.is_backlogged(None)
             || self.own.iter().any(|feed| feed.audience.awaits_unreachable()) && self.is_full()
     }
 

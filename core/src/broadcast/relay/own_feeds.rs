@@ -10,12 +10,17 @@
 //! 2. The write finds a long backlog of another class. It takes the feed of `Writes`, and leaves at once.
 //! 3. The notice enters the common feed, with the write as its *predecessor*. The notice does not leave before all members
 //!    have acknowledged the write. That has usually happened long before the notice's turn.
+//!
+//! Any broadcast may be such a notice, also a large one. Only its last piece is therefore *withheld*, while its other pieces
+//! and those of later broadcasts keep the link busy.
 
+use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use core::ops::{Index, IndexMut};
+use core::time::Duration;
 
 use super::audience::Audience;
-use super::backlog::{Backlog, Predecessors, QueuedRumor};
+use super::backlog::{Backlog, OwnPiece, Predecessors, QueuedRumor};
 use super::feed_times::ActivePeriod;
 use super::history::History;
 use super::roll_call::RollCall;
@@ -26,6 +31,7 @@ use crate::hash::mix;
 use crate::time::Instant;
 use crate::traffic::TrafficClass::{Bulk, Coordination, Ordinary, Writes};
 use crate::traffic::{PerClass, TrafficClass};
+use crate::wire::relay::Position;
 
 /// The classes that may share the common feed.
 const SHARING: [TrafficClass; 3] = [Ordinary, Writes, Coordination];
@@ -34,6 +40,10 @@ const SHARING: [TrafficClass; 3] = [Ordinary, Writes, Coordination];
 /// stays below this limit.
 const PASSED_BYTES_MIN: usize = 128 << 10;
 
+/// Time after a broadcast has passed a long backlog, during which its class also passes a short one. The backlog is short between
+/// two large payloads, and a write that queued there would hold up all later writes.
+const PASSING_FOR: Duration = Duration::from_secs(1);
+
 /// Bytes in flight below which a feed does not wait for send queues that another feed has filled.
 const LIGHT_FLIGHT_MAX: usize = 8 << 10;
 
@@ -41,6 +51,8 @@ const LIGHT_FLIGHT_MAX: usize = 8 << 10;
 #[derive(Debug)]
 pub(super) struct OwnFeed {
     pub(super) backlog: Backlog,
+    /// The last pieces of broadcasts that may have to wait for their predecessors, oldest first. They count as in flight.
+    pub(super) withheld: VecDeque<OwnPiece>,
     pub(super) history: History,
     pub(super) audience: Audience,
     pub(super) roll_call: RollCall,
@@ -58,6 +70,7 @@ impl OwnFeed {
     fn new(id: u64, window_max: usize) -> Self {
         Self {
             backlog: Backlog::new(id, window_max),
+            withheld: VecDeque::new(),
             history: History::default(),
             audience: Audience::default(),
             roll_call: RollCall::default(),
@@ -83,11 +96,23 @@ impl OwnFeed {
         self.audience.summarize(now, &self.history);
     }
 
+    /// The lowest serial of which a piece has yet to leave.
+    pub(super) fn first_unsent(&self) -> u32 {
+        self.withheld.front().map_or_else(|| self.backlog.first_unsent(), |it| it.position.serial)
+    }
+
+    /// Returns whether `position` identifies a broadcast that this node is in the middle of sending.
+    pub(super) fn is_sending(&self, position: Position) -> bool {
+        self.backlog.is_sending(position)
+            || self.withheld.binary_search_by_key(&position, |piece| piece.position).is_ok()
+    }
+
     /// Returns whether a broadcast up to this sequence number could still be overtaken. As at a recipient, a sent broadcast
     /// counts only for `HOLD_MAX`, so that one silent member cannot hold up the other feeds.
     fn is_delivering(&self, now: Instant, sequence: u64) -> bool {
         let recent = self.history.first_since(now.before(HOLD_MAX)).unwrap_or(u32::MAX);
-        let sent = self.history.find(recent.max(self.settled)..u32::MAX).next();
+        let sent =
+            self.history.find(recent.min(self.first_unsent()).max(self.settled)..u32::MAX).next();
         let oldest = sent.map(|(_, rumor, _)| rumor).or_else(|| self.backlog.oldest());
         oldest.is_some_and(|rumor| sequence_of(&rumor.id) <= sequence)
     }
@@ -110,6 +135,8 @@ impl OwnFeed {
 #[derive(Debug)]
 pub(super) struct OwnFeeds {
     feeds: PerClass<OwnFeed>,
+    /// The time until which each class passes even a short backlog.
+    passing_until: PerClass<Instant>,
     /// The feed that has sent the last piece.
     pub(super) last_served: TrafficClass,
 }
@@ -133,7 +160,7 @@ impl OwnFeeds {
         let id_of =
             |class| if class == Ordinary { common_id } else { mix(common_id ^ class as u64) };
         let feeds = PerClass(TrafficClass::ALL.map(|class| OwnFeed::new(id_of(class), window_max)));
-        Self { feeds, last_served: Ordinary }
+        Self { feeds, passing_until: PerClass::default(), last_served: Ordinary }
     }
 
     /// Iterates over the feeds that have ever had a broadcast.
@@ -169,15 +196,27 @@ impl OwnFeeds {
         self.iter().map(|feed| feed.backlog.unsent_bytes_of(class)).sum()
     }
 
+    /// Decides whether a new broadcast of a class leaves the common feed to pass the other classes.
+    fn decide_passing(&mut self, now: Instant, class: TrafficClass) -> bool {
+        let others = SHARING.into_iter().filter(|&other| other != class);
+        // Passing delays an announcement by the time for one flight, so it must save at least that time.
+        let in_flight = self[Ordinary].backlog.in_flight();
+        if others.map(|other| self.unsent_bytes(other)).sum::<usize>()
+            > PASSED_BYTES_MIN.max(in_flight)
+        {
+            self.passing_until[class] = now + PASSING_FOR;
+            return true;
+        }
+        now < self.passing_until[class] && in_flight >= LIGHT_FLIGHT_MAX
+    }
+
     /// Chooses the feed for a new broadcast of a class, and marks that feed as used.
     pub(super) fn choose(&mut self, now: Instant, class: TrafficClass) -> TrafficClass {
-        let others = SHARING.into_iter().filter(|&other| other != class);
-        let ahead: usize = others.map(|other| self.unsent_bytes(other)).sum();
-        // Later broadcasts wait for the acks of one that has passed. The acks take one flight, or two if a group's message waits
-        // for a write in turn. The passed bytes must last that long, or the link would be idle and announcements would be late.
-        let flight: usize = SHARING.map(|feed| self[feed].backlog.in_flight()).iter().sum();
-        let passes = class == Bulk || ahead > PASSED_BYTES_MIN.max(2 * flight);
-        let chosen = if passes { class } else { Ordinary };
+        let chosen = if matches!(class, Ordinary | Bulk) || self.decide_passing(now, class) {
+            class
+        } else {
+            Ordinary
+        };
         if self[chosen].started_at.is_none()
             && let Some(earlier) = self.used().next()
         {
@@ -187,15 +226,13 @@ impl OwnFeeds {
         chosen
     }
 
-    /// Returns the broadcasts in other feeds that a new broadcast in the feed `chosen` must not overtake.
-    fn find_predecessors(&self, chosen: TrafficClass) -> Predecessors {
-        let followed: &[TrafficClass] = match chosen {
-            Ordinary => &SHARING,
-            // A group's message may announce a write, but does not wait for writes that are bulk data themselves.
-            Coordination if self.unsent_bytes(Writes) <= PASSED_BYTES_MIN => {
-                &[Writes, Coordination]
-            }
-            _ => &[chosen],
+    /// Returns the broadcasts in other feeds that a new broadcast of a class in the feed `chosen` must not overtake.
+    fn find_predecessors(&self, chosen: TrafficClass, class: TrafficClass) -> Predecessors {
+        let followed: &[TrafficClass] = match class {
+            Bulk => &[],
+            // A group's message may announce a write too, but does not wait for writes that are bulk data themselves.
+            Coordination if self.unsent_bytes(Writes) > PASSED_BYTES_MIN => &[Coordination],
+            _ => &[Writes, class],
         };
         PerClass(TrafficClass::ALL.map(|feed| {
             let last = followed.iter().filter_map(|&class| self[feed].last_queued[class]).max();
@@ -203,12 +240,15 @@ impl OwnFeeds {
         }))
     }
 
-    /// Returns whether the next broadcast of a feed must wait for a broadcast in another feed.
-    pub(super) fn awaits_predecessor(&self, now: Instant, class: TrafficClass) -> bool {
-        self[class].backlog.next_predecessors().is_some_and(|predecessors| {
-            let mut pairs = self.feeds.0.iter().zip(predecessors.0);
-            pairs.any(|(feed, last)| last.is_some_and(|last| feed.is_delivering(now, last)))
-        })
+    /// Returns whether a feed has a withheld piece that need not wait any longer.
+    pub(super) fn has_due_piece(&self, now: Instant, class: TrafficClass) -> bool {
+        self[class].withheld.front().is_some_and(|piece| !self.must_wait(now, piece))
+    }
+
+    /// Returns whether a broadcast in another feed must arrive before the one that this piece completes.
+    pub(super) fn must_wait(&self, now: Instant, piece: &OwnPiece) -> bool {
+        let mut pairs = self.feeds.0.iter().zip(piece.predecessors.0);
+        pairs.any(|(feed, last)| last.is_some_and(|last| feed.is_delivering(now, last)))
     }
 
     // ── Memory and backpressure ─────────────────────────────────────────────────────────────────
@@ -223,7 +263,8 @@ impl OwnFeeds {
         bytes_max: usize,
     ) -> bool {
         let sequence = sequence_of(&rumor.id);
-        let queued = QueuedRumor { rumor, class, predecessors: self.find_predecessors(chosen) };
+        let queued =
+            QueuedRumor { rumor, class, predecessors: self.find_predecessors(chosen, class) };
         let room = bytes_max.saturating_sub(self.needed_bytes() - self[chosen].backlog.bytes());
         let is_queued = self[chosen].backlog.push(queued, room);
         if is_queued {
@@ -258,9 +299,12 @@ impl OwnFeeds {
     }
 
     /// Returns whether so much is queued that the writers of a class should wait.
-    pub(super) fn is_long(&self, class: TrafficClass) -> bool {
-        let is_long = |class| self.iter().any(|feed| feed.backlog.is_long(class));
-        // A store holds its writes back while their backlog is long, and an announcement would overtake those writes.
-        is_long(class) || class == Ordinary && is_long(Writes)
+    pub(super) fn is_long(&self, class: Option<TrafficClass>) -> bool {
+        self.iter().any(|OwnFeed { backlog, .. }| match class {
+            None => TrafficClass::ALL.into_iter().any(|class| backlog.is_long(class)),
+            // A store holds its writes back while their backlog is long, and an announcement would overtake those writes.
+            Some(Ordinary) => backlog.is_long(Ordinary) || backlog.is_long(Writes),
+            Some(class) => backlog.is_long(class),
+        })
     }
 }
