@@ -95,10 +95,26 @@ def measure_mixed(bench: Bench) -> list[str]:
     return [format_table(["Bulk data", "Write: median / p99, ms", "Request: median / p99, ms", "Bulk: Mbit/s"], rows)]
 
 
+def measure_flood(bench: Bench) -> list[str]:
+    drivers: list[str | Path] = ["--bin", bench.drivers] if bench.drivers else []
+    rows = []
+    for members, writers, variants in [(8, 1, "mio tokio key jumbo"), (3, 1, "mio"), (8, 4, "mio")]:
+        load = f"--members {members} --writers {writers} --variants zenoh {variants}"
+        output = bench.run(ROOT / "lab/networks/flood.py", load, *drivers)
+        sizes = [json.loads(line) for line in output.splitlines() if line.startswith("{")]
+        for variant in ["zenoh", *variants.split()]:
+            times = [f"{it['cpu_us'][variant]:.1f} ({it['cpu_us'][variant] / it['cpu_us']['zenoh']:.1f})" for it in sizes]
+            sent = " / ".join(f"{it['writer_bytes'][variant]:.1f}" for it in sizes)
+            rows.append([f"{members}, {writers}", FLOOD_VARIANTS.get(variant, variant), *times, sent])
+    return [format_table(["Members, writers", "Library", "64 bytes", "1 kB", "20 kB", "A writer's bytes"], rows)]
+
+
+FLOOD_VARIANTS = {"zenoh": "Zenoh 1.7", "key": "mio with a key", "jumbo": "mio with jumbo frames"}
 NEEDS = [ROOT_USER, IP, GO, require_program("cc", "gcc")]
 SECTIONS = [
     Section("networks", measure_ordinary, minutes=4, builds="lab/networks", needs=NEEDS),
     Section("shared-lines", measure_lines, minutes=10, builds="lab/networks", needs=NEEDS),
     Section("mixed-traffic", measure_mixed, minutes=2, builds="lab/networks", needs=NEEDS),
+    Section("zenoh", measure_flood, minutes=5, builds="lab/networks", needs=NEEDS),
     Section("harder-networks", measure_harder, minutes=4, builds="lab/networks", needs=NEEDS),
 ]

@@ -27,7 +27,7 @@ def build(libraries: list[str]) -> Path:
     run("cc", "-O2", "-o", directory / "switch", SOURCES / "switch.c")
     for library in libraries:
         driver = locate_driver(directory, library)
-        source = SOURCES / "drivers" / ("rumormill" if library in ("tcp", "mixed") else library)
+        source = SOURCES / "drivers" / ("rumormill" if library in ("tcp", "mixed", "flood") else library)
         if library == "gossipsub":
             run("go", "build", "-o", driver, ".", cwd=source)
         else:
