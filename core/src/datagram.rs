@@ -59,14 +59,22 @@ pub struct Datagram {
     rumors: SmallVec<[(ShortId, u32); 4]>,
     controls: SmallVec<[TreeControl; 4]>,
     pieces: u32,
+    pub(crate) bundled: u32,
     pub(crate) is_retransmission: bool,
 }
 
 impl Datagram {
-    /// Number of pieces of the relay route in the datagram.
+    /// Number of pieces of the relay route in the datagram. A piece that spans several datagrams counts in each of them.
     #[must_use]
     pub const fn pieces(&self) -> u32 {
         self.pieces
+    }
+
+    /// Number of rumours that share the datagram's pieces, without the first rumour of each piece.
+    #[must_use]
+    #[doc(hidden)]
+    pub const fn bundled(&self) -> u32 {
+        self.bundled
     }
 
     /// Returns whether the datagram repeats a payload that was probably lost on its way to the same member.
@@ -96,6 +104,7 @@ impl Datagram {
         self.rumors.clear();
         self.controls.clear();
         self.pieces = 0;
+        self.bundled = 0;
         self.is_retransmission = false;
     }
 
@@ -103,11 +112,15 @@ impl Datagram {
         self.controls.extend(controls);
     }
 
-    /// Counts a piece. If the piece is the first of a rumour, `begins` identifies the rumour, and a copy is counted
-    /// too.
-    pub(crate) fn add_piece(&mut self, begins: Option<RumorKey>) {
+    /// Counts a piece, and a copy of each rumour that begins in that piece.
+    pub(crate) fn add_piece(&mut self, begun: &[RumorKey]) {
         self.pieces += 1;
-        begins.into_iter().for_each(|key| self.add_copy(key));
+        // The rumours of one piece differ from each other, so a full bundle needs no search.
+        if self.rumors.is_empty() {
+            self.rumors.extend(begun.iter().map(|key| (key.short(), 1)));
+        } else {
+            begun.iter().for_each(|&key| self.add_copy(key));
+        }
     }
 
     pub(crate) fn add_copy(&mut self, key: RumorKey) {

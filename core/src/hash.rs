@@ -12,16 +12,30 @@ use siphasher::sip128;
 use crate::rng::{Rng, RngStream};
 
 /// The key of the agreed hash. It is part of the wire protocol, so it must never change.
-const AGREED_KEY: &[u8; 16] = b"rumormill-agreed";
+const AGREED_KEY: [u64; 2] = [u64::from_le_bytes(*b"rumormil"), u64::from_le_bytes(*b"l-agreed")];
 
 /// Hashes the concatenation of `parts` with SipHash-1-3-128 and the fixed key. Nodes use it wherever they must reach
 /// the same result without communicating, such as for the id of a broadcast.
 pub(crate) fn agreed(parts: &[&[u8]]) -> u128 {
-    let mut hasher = sip128::SipHasher13::new_with_key(AGREED_KEY);
-    for part in parts {
-        hasher.write(part);
+    AgreedPrefix::new(parts).finish(&[])
+}
+
+/// The state of the [`agreed`] hash after the bytes that many inputs have in common.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct AgreedPrefix(sip128::SipHasher13);
+
+impl AgreedPrefix {
+    pub(crate) fn new(parts: &[&[u8]]) -> Self {
+        let mut hasher = sip128::SipHasher13::new_with_keys(AGREED_KEY[0], AGREED_KEY[1]);
+        parts.iter().for_each(|part| hasher.write(part));
+        Self(hasher)
     }
-    sip128::Hasher128::finish128(&hasher).as_u128()
+
+    #[inline]
+    pub(crate) fn finish(mut self, rest: &[u8]) -> u128 {
+        self.0.write(rest);
+        sip128::Hasher128::finish128(&self.0).as_u128()
+    }
 }
 
 /// Returns a member's position in one of the hash rings from which members derive their backup links for broadcasts.
@@ -64,22 +78,26 @@ impl Keyed {
     }
 }
 
-/// A fast keyed hash for socket addresses, with a key derived from this node's random seed.
+/// A fast keyed hash for socket addresses and single words, with a key derived from this node's random seed.
 ///
 /// Every received packet needs an address lookup, and SipHash takes several times as long. The algorithm is
 /// multiply-shift (Thorup, High Speed Hashing for Integers and Strings, §3): multiply each 64-bit word by a part of the
 /// key, add the products, and keep the upper half. Without the key, a peer cannot cause more collisions than chance.
 #[derive(Clone, Debug)]
-pub(crate) struct KeyedAddr {
+pub(crate) struct FastKeyed {
     factors: [u128; 3],
     shift: u128,
 }
 
-impl KeyedAddr {
+impl FastKeyed {
     pub(crate) fn new(rng_seed: [u8; 32]) -> Self {
         let mut rng = Rng::child(rng_seed, RngStream::AddrKeys);
         let mut next = || u128::from(rng.next_u64()) << 64 | u128::from(rng.next_u64());
         Self { factors: [next(), next(), next()], shift: next() }
+    }
+
+    pub(crate) fn word(&self, word: u64) -> u64 {
+        halves(u128::from(word).wrapping_mul(self.factors[0]).wrapping_add(self.shift))[0]
     }
 
     pub(crate) fn hash(&self, addr: SocketAddr) -> u64 {
@@ -121,7 +139,7 @@ mod tests {
         let v6 = |n: u32| SocketAddr::from(((0xfd00 << 112 | u128::from(n)).to_be_bytes(), 7_946));
         let one_v6_host = |n: u32| SocketAddr::from(([0xfd; 16], n as u16));
         for seed in 0..16 {
-            let keyed = KeyedAddr::new([seed; 32]);
+            let keyed = FastKeyed::new([seed; 32]);
             for numbered in [v4, one_host, v6, one_v6_host] {
                 let mut buckets = [0; 1_024];
                 for addr in (0..4_096).map(numbered) {
@@ -138,6 +156,6 @@ mod tests {
         let (a, b) = (Keyed::new([1; 32], 0), Keyed::new([2; 32], 0));
         assert_ne!(a.bytes(b"name"), b.bytes(b"name"));
         let addr = SocketAddr::from(([10, 0, 0, 1], 7_946));
-        assert_ne!(KeyedAddr::new([1; 32]).hash(addr), KeyedAddr::new([2; 32]).hash(addr));
+        assert_ne!(FastKeyed::new([1; 32]).hash(addr), FastKeyed::new([2; 32]).hash(addr));
     }
 }

@@ -10,13 +10,17 @@ use super::world::{FRIEND, PLAIN, Setup, World, addr, alive, bytes_of, datagram}
 
 const PIECE: &[u8] = b"RM\x1b";
 const CONTROL: &[u8] = b"RM\x1c";
+const BUNDLE: &[u8] = b"RM\x1e";
+
+/// The flag that makes a message of the bundles' kind a segment of a train.
+const SEGMENT: u8 = 16;
 
 /// The flag of a piece that holds only a part of its payload.
 const PARTIAL: u8 = 4;
 
-/// Returns whether a user message has one of the route's two kinds.
+/// Returns whether a user message has one of the route's three kinds.
 pub(super) fn is_of_route(user: &[u8]) -> bool {
-    user.starts_with(PIECE) || user.starts_with(CONTROL)
+    user.starts_with(PIECE) || user.starts_with(CONTROL) || user.starts_with(BUNDLE)
 }
 
 /// Returns whether a piece with these flags names a span of members.
@@ -24,8 +28,8 @@ const fn has_span(flags: u8) -> bool {
     matches!(flags & 3, 1 | 2)
 }
 
-/// Sends a message from two members to a node that relays. The node must tell at most one rumour, with the message's
-/// last bytes as its payload. The world checks the node's invariants and all that the node sends.
+/// Sends a message from two members to a node that relays. The node must tell each rumour of the message at most once,
+/// and unchanged. The world checks the node's invariants and all that the node sends.
 pub(super) fn check_message(user: &[u8], setup: Setup<'_>) {
     let mut world = World::new(Setup { relays: true, ..setup });
     let capabilities = CAPABILITY_ENVELOPE | CAPABILITY_LINKS | CAPABILITY_RELAYS;
@@ -42,14 +46,17 @@ pub(super) fn check_message(user: &[u8], setup: Setup<'_>) {
     }
     // A rumour may wait for earlier ones of its origin.
     world.wake(24);
-    let mut told = world.facts.iter().filter_map(|fact| match fact {
-        Fact::Rumor { payload, .. } => Some(payload),
-        _ => None,
-    });
-    if let Some(payload) = told.next() {
-        assert!(user.starts_with(PIECE) && user.ends_with(payload), "a piece is told unchanged");
+    let mut told = Vec::new();
+    for fact in &world.facts {
+        let Fact::Rumor { id, payload, .. } = fact else { continue };
+        let is_unchanged = match user.starts_with(BUNDLE) {
+            true => (0..=user.len()).any(|start| user[start..].starts_with(payload)),
+            false => user.starts_with(PIECE) && user.ends_with(payload) && told.is_empty(),
+        };
+        assert!(is_unchanged, "a piece is told unchanged");
+        assert!(!told.contains(&id), "a rumour is told once");
+        told.push(id);
     }
-    assert_eq!(told.next(), None, "a rumour is told once");
 }
 
 /// The random numbers in a real piece, which no fuzzer would guess.
@@ -85,8 +92,11 @@ fn put_numbers(out: &mut Vec<u8>, draw: &mut Draw<'_>, count: usize) {
 }
 
 fn draw_piece(draw: &mut Draw<'_>, Numbers { ticket, feed }: Numbers) -> Vec<u8> {
-    let (flags, serial) = (draw.byte() % 16, draw.number());
-    let mut out = [PIECE, &[flags, 0, draw.byte() % 2], &ticket].concat();
+    let (form, serial) = (draw.byte(), draw.number());
+    let is_bundle = form & 0x10 != 0;
+    let (kind, flags) =
+        if is_bundle { (BUNDLE, form & 0x0f & !PARTIAL) } else { (PIECE, form & 0x0f) };
+    let mut out = [kind, &[flags, 0, draw.byte() % 2], &ticket].concat();
     if has_span(flags) {
         out.push(draw.byte() % 2);
         out.extend([draw.u32(), draw.u32()].map(u32::to_be_bytes).as_flattened());
@@ -112,7 +122,28 @@ fn draw_piece(draw: &mut Draw<'_>, Numbers { ticket, feed }: Numbers) -> Vec<u8>
         0,
         u8::try_from(origin.len()).expect("the name is short"),
     ]);
-    [&out, origin, bytes].concat()
+    out.extend(origin);
+    if is_bundle {
+        for (payload, offset) in bytes.chunks(bytes.len() / 5 + 1).zip(0..) {
+            let len = u16::try_from(payload.len()).expect("the payload is short");
+            out.extend(
+                [(draw.byte() % 4).into(), offset, len].map(u16::to_be_bytes).as_flattened(),
+            );
+            out.extend(payload);
+        }
+    } else {
+        out.extend(bytes);
+    }
+    if form >= 0xc0 { draw_segment(draw, &out) } else { out }
+}
+
+/// Draws a segment of a train with up to three segments, which further forgeries of the same length can complete.
+fn draw_segment(draw: &mut Draw<'_>, piece: &[u8]) -> Vec<u8> {
+    let count = 1 + draw.byte() % 3;
+    let index = draw.byte() % count;
+    let len = u16::try_from(piece.len()).expect("the piece is short").to_be_bytes();
+    let bytes = piece.chunks(piece.len().div_ceil(count.into())).nth(index.into());
+    [BUNDLE, &[SEGMENT, 0, 0], &[0; 4], &len, &[count, index], bytes.unwrap_or_default()].concat()
 }
 
 fn draw_control(draw: &mut Draw<'_>, Numbers { ticket, feed }: Numbers) -> Vec<u8> {

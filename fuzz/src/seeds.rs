@@ -203,6 +203,10 @@ pub fn envelope() -> Vec<Seed> {
             \0\0\0\x05\0\0\0\0\0\0\0\x09\x01\0\0\x06friendnews"),
         seed("piece-of-several", b"RM\x1b\x05\0\x07\0\0\0\x05\0\0\0\0\0\0\xff\xff\xff\xff\0\0\0\0\0\0\0\x0b\0\0\0\x02\0\x01\
             \0\0\0\x04\0\0\0\x10\0\0\0\x05\0\0\0\0\0\0\0\x09\x01\0\0\x06friendnews"),
+        seed("piece-bundle", b"RM\x1e\x03\0\x07\0\0\0\x05\0\0\0\0\0\0\0\0\x0b\0\0\0\x02\0\x01\
+            \0\0\0\x05\0\0\0\0\0\0\0\x09\x01\0\0\x06friend\0\x07\0\0\0\x04news\0\0\0\x02\0\x04more"),
+        seed("piece-train", b"RM\x1e\x10\0\0\0\0\0\x05\0\x33\x01\0RM\x1b\x03\0\x07\0\0\0\x05\0\0\0\0\0\0\0\0\x0b\0\0\0\x02\0\x01\
+            \0\0\0\x05\0\0\0\0\0\0\0\x09\x01\0\0\x06friendnews"),
         seed("piece-acks", b"RM\x1c\x01\0\0\0\0\0\x05\0\x07"),
         seed("piece-offers", b"RM\x1c\x05\0\0\0\0\0\0\0\0\0\x0b\0\0\0\x02\0\0\0\x09\x14"),
         seed("piece-request", b"RM\x1c\x06\0\0\0\0\0\0\0\0\0\x0b\0\0\0\x02\0\0\0\x01\0\0\0\0\0\0\0\x10"),

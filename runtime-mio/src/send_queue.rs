@@ -79,7 +79,11 @@ impl SendQueue {
             return self.runs.push_back(Run { is_open: false, ..Run::new(to, datagram) });
         }
         match self.runs.iter_mut().rfind(|run| run.to == to) {
-            Some(run) if run.can_append(datagram.len()) => run.bytes.extend_from_slice(datagram),
+            Some(run) if run.can_append(datagram.len()) => {
+                // Growing step by step would copy a long run several times.
+                run.bytes.reserve_exact(RUN_BYTES_MAX - run.bytes.len());
+                run.bytes.extend_from_slice(datagram);
+            }
             _ => self.runs.push_back(Run::new(to, datagram)),
         }
     }

@@ -60,9 +60,14 @@ fn a_datagram_that_only_an_earlier_fault_causes_can_have_a_fault_too() {
 #[test]
 fn no_single_fault_breaks_a_promise() {
     let text = passes("--faults 1");
-    for subject in ["membership", "relay", "trees", "direct"] {
+    for subject in ["membership", "relay", "bundles", "trees", "direct"] {
         assert!(text.contains(&format!("| {subject} | 3 | all | 1 + ")), "{text}");
     }
+}
+
+#[test]
+fn the_subject_bundles_sends_bundles() {
+    assert!(passes("bundles --replay none --traffic").contains("a bundle of broadcasts"));
 }
 
 #[test]

@@ -129,7 +129,9 @@ impl Broadcast {
             Route::Relays(position) => {
                 match &mut self.relay {
                     Some(route) if is_own => route.accept_own(cx, position, &rumor),
-                    Some(route) => route.accept(cx, position, Some((Arc::clone(&rumor), addr))),
+                    Some(route) => {
+                        route.accept(cx, position, Some((Arc::clone(&rumor).into(), addr)))
+                    }
                     None => {}
                 }
                 return self.forward(cx, membership, streams, (Strategy::Relay, rumor), from);

@@ -41,13 +41,18 @@ impl Replays {
         self.joined_at.get_or_insert(now);
     }
 
+    /// Returns whether the age of a rumour that has just arrived exceeds the time since this node joined.
+    pub(super) fn is_too_old(&self, now: Instant, rumor: &Rumor) -> bool {
+        Duration::from_millis(rumor.age_ms.into())
+            > now.saturating_since(self.joined_at.unwrap_or(now))
+    }
+
     /// Records a rumour that has just arrived, if its age shows that it was started before this node joined.
     pub(super) fn on_arrival(&mut self, cx: &mut Context, rumor: &Rumor) {
-        let Some((boot, sequence)) = boot_and_sequence(&rumor.id) else { return };
-        let member_for = cx.now.saturating_since(self.joined_at.unwrap_or(cx.now));
-        if Duration::from_millis(rumor.age_ms.into()) <= member_for {
+        if !self.is_too_old(cx.now, rumor) {
             return;
         }
+        let Some((boot, sequence)) = boot_and_sequence(&rumor.id) else { return };
         cx.stats.rumors_replayed += 1;
         if self.highest.len() < cx.params.members_max || self.highest.contains_key(&boot) {
             let highest = self.highest.entry(boot).or_default();

@@ -99,8 +99,14 @@ impl RumorKey {
 /// The hashed bytes start with the length of the name, which is never 0. Those of a bare message start with 0, so the
 /// two kinds cannot have the same input.
 pub(super) fn numbered_key(origin: &[u8], epoch: BootEpoch, sequence: u64) -> RumorKey {
+    numbered_keys(origin, epoch)(sequence)
+}
+
+/// Returns the function that maps the sequence numbers of one boot to their [keys](numbered_key).
+pub(super) fn numbered_keys(origin: &[u8], epoch: BootEpoch) -> impl Fn(u64) -> RumorKey {
     let name_len = u8::try_from(origin.len()).unwrap_or(u8::MAX);
-    RumorKey(hash::agreed(&[&[name_len], origin, &epoch.0.to_be_bytes(), &sequence.to_be_bytes()]))
+    let prefix = hash::AgreedPrefix::new(&[&[name_len], origin, &epoch.0.to_be_bytes()]);
+    move |sequence| RumorKey(prefix.finish(&sequence.to_be_bytes()))
 }
 
 /// The key of a bare user message.

@@ -5,7 +5,7 @@ use core::time::Duration;
 use hashbrown::HashTable;
 
 use super::rumor::{RumorKey, ShortId};
-use crate::hash::Keyed;
+use crate::hash::FastKeyed;
 use crate::time::Instant;
 
 /// A bounded set of recently seen rumour ids.
@@ -17,7 +17,7 @@ use crate::time::Instant;
 pub(crate) struct SeenCache {
     young: HashTable<RumorKey>,
     old: HashTable<RumorKey>,
-    hash: Keyed,
+    hash: FastKeyed,
     since: Instant,
     /// Time at which the older generation began.
     old_since: Instant,
@@ -30,7 +30,7 @@ impl SeenCache {
         Self {
             young: HashTable::new(),
             old: HashTable::new(),
-            hash: Keyed::new(rng_seed, 2),
+            hash: FastKeyed::new(rng_seed),
             since: Instant::ZERO,
             old_since: Instant::ZERO,
             ids_max,
@@ -40,7 +40,8 @@ impl SeenCache {
 
     /// Marks an id as seen. Returns `true` if it is new.
     pub(super) fn observe(&mut self, now: Instant, key: RumorKey) -> bool {
-        if self.contains(key) {
+        let hash = hash_of(&self.hash, key.short());
+        if self.find(hash, |other| other == key) {
             return false;
         }
         if self.young.len() >= self.ids_max || now.saturating_since(self.since) >= self.generation {
@@ -48,9 +49,7 @@ impl SeenCache {
             self.young.clear();
             self.old_since = core::mem::replace(&mut self.since, now);
         }
-        let hash = &self.hash;
-        let of = |key: &RumorKey| hash_of(hash, key.short());
-        self.young.insert_unique(of(&key), key, of);
+        self.young.insert_unique(hash, key, |key| hash_of(&self.hash, key.short()));
         true
     }
 
@@ -86,16 +85,15 @@ impl SeenCache {
     }
 
     pub(crate) fn contains(&self, key: RumorKey) -> bool {
-        self.find(key.short(), |other| other == key)
+        self.find(hash_of(&self.hash, key.short()), |other| other == key)
     }
 
     /// Returns whether an id with this short form is known.
     pub(super) fn contains_short(&self, id: ShortId) -> bool {
-        self.find(id, |other| other.short() == id)
+        self.find(hash_of(&self.hash, id), |other| other.short() == id)
     }
 
-    fn find(&self, id: ShortId, is_sought: impl Fn(RumorKey) -> bool) -> bool {
-        let hash = hash_of(&self.hash, id);
+    fn find(&self, hash: u64, is_sought: impl Fn(RumorKey) -> bool) -> bool {
         [&self.young, &self.old]
             .iter()
             .any(|ids| ids.find(hash, |&other| is_sought(other)).is_some())
@@ -103,8 +101,8 @@ impl SeenCache {
 }
 
 /// Hashes the short form of an id, so that an entry can be looked up by either the short or the full form.
-fn hash_of(hash: &Keyed, id: ShortId) -> u64 {
-    hash.bytes(&id.0.to_be_bytes())
+fn hash_of(hash: &FastKeyed, id: ShortId) -> u64 {
+    hash.word(id.0)
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ use hashbrown::HashTable;
 
 use super::detection::suspicion::Suspicion;
 use super::member::{MemberId, MemberState};
-use crate::hash::{Keyed, KeyedAddr};
+use crate::hash::{FastKeyed, Keyed};
 use crate::identity::{Incarnation, NodeName};
 use crate::rng::Rng;
 use crate::time::Instant;
@@ -60,7 +60,7 @@ pub(crate) struct Table {
     /// The running suspicions, by slot. A member has an entry if and only if it is a suspect.
     suspicions: BTreeMap<u32, Suspicion>,
     name_hash: Keyed,
-    addr_hash: KeyedAddr,
+    addr_hash: FastKeyed,
     live: usize,
     /// Highest value that `live` has had. It decides how many tombstones are kept.
     live_peak: usize,
@@ -113,7 +113,7 @@ impl Table {
             round_trips: RoundTrips::default(),
             suspicions: BTreeMap::new(),
             name_hash: Keyed::new(rng_seed, 0),
-            addr_hash: KeyedAddr::new(rng_seed),
+            addr_hash: FastKeyed::new(rng_seed),
             live: 0,
             live_peak: 0,
             summary: Summary::default(),

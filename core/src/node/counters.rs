@@ -75,6 +75,13 @@ impl Node {
         self.cx.events.len()
     }
 
+    /// Number of received broadcasts that become events as soon as the waiting events have been polled.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn rumors_ready(&self) -> usize {
+        self.broadcast.rumors_ready()
+    }
+
     /// Number of seeds that have not answered yet.
     #[must_use]
     pub fn seeds_waiting(&self) -> usize {

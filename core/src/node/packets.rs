@@ -169,7 +169,14 @@ impl Node {
                 answers.given += usize::from(self.on_nearby(speaker, &nearby));
             }
             Ok(UserMessage::TableDigest(digest)) => answers.digest = Some(digest),
-            Ok(UserMessage::Piece(piece)) => self.on_piece(speaker, &piece),
+            Ok(UserMessage::Piece(piece)) => {
+                self.broadcast.count_piece(&mut self.cx);
+                self.on_piece(speaker, &piece);
+            }
+            Ok(UserMessage::Segment(segment)) => {
+                self.broadcast.count_piece(&mut self.cx);
+                self.on_segment(speaker, &segment);
+            }
             Ok(UserMessage::Relay(message)) => {
                 answers.given += usize::from(message.is_question());
                 self.broadcast.on_relay_control(&mut self.cx, &self.membership, speaker, message);

@@ -18,8 +18,10 @@ use crate::membership::Membership;
 use crate::membership::member::MemberId;
 use crate::membership::table::Record;
 use crate::outbox::Intent;
+use crate::wire::bundle::Segment;
 use crate::wire::envelope::Envelope;
 use crate::wire::relay::Piece;
+use crate::wire::user::UserMessage;
 use crate::wire::{encoded, serf};
 
 /// The key under which this node broadcasts Serf's join and leave intents. A new intent thus replaces a queued one.
@@ -54,8 +56,21 @@ impl Node {
     /// Handles a piece of a rumour on the relay route.
     pub(super) fn on_piece(&mut self, from: SocketAddr, piece: &Piece<'_>) {
         let Self { cx, membership, streams, broadcast, .. } = self;
-        if let Some(new) = broadcast.receive_piece(cx, membership, streams, from, piece) {
+        if piece.count > 1 {
+            for new in broadcast.receive_bundle(cx, membership, streams, from, piece) {
+                self.on_new_rumor(new);
+            }
+        } else if let Some(new) = broadcast.receive_piece(cx, membership, streams, from, piece) {
             self.on_new_rumor(new);
+        }
+    }
+
+    /// Handles a part of a piece that is longer than a datagram.
+    pub(super) fn on_segment(&mut self, from: SocketAddr, segment: &Segment<'_>) {
+        let Some(train) = self.broadcast.receive_segment(&self.cx, from, segment) else { return };
+        match UserMessage::decode(&train) {
+            Ok(UserMessage::Piece(piece)) => self.on_piece(from, &piece),
+            _ => self.cx.stats.envelopes_refused += 1,
         }
     }
 

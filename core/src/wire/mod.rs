@@ -30,6 +30,7 @@
 //! | [`serf_query`] | Serf's queries and their answers |
 //! | [`tags`] | the tags in a member's metadata, including the tag that advertises the envelope |
 
+pub(crate) mod bundle;
 pub mod control;
 pub mod difference;
 pub mod envelope;

@@ -28,7 +28,7 @@
 //!
 //! | flags | message | body |
 //! |---|---|---|
-//! | 0, 1 | acks; 1 if the sender is busy | for each: a ticket, and flags (1 done, 2 congested, 4 deferred, 8 catching up, 16 skipped) |
+//! | 0, 1 | acks; 1 if the sender is busy | for each: a ticket, and flags (1 done, 2 congested, 4 deferred, 8 catching up, 16 skipped, 32 reads bundles) |
 //! | 2 | poll | a ticket |
 //! | 3, 4 | ping, pong | a number of 4 bytes |
 //! | 3 | heartbeat | feed (8), the recipient's boot, first owed, kept and unsettled serial (4 each), the sender's name |
@@ -39,11 +39,12 @@
 //!
 //! Heartbeats and progress reports differ from pings and pongs by their length.
 
+use core::ops::Range;
 use core::time::Duration;
 
 use super::control::{Entries, Entry};
 use super::envelope::{Data, Header, decode_data, encode_data};
-use super::{DecodeError, Full, Reader, Sink};
+use super::{DecodeError, Full, Reader, Sink, bundle};
 use crate::identity::Channel;
 
 pub(super) const KIND_PIECE: u8 = 11;
@@ -60,6 +61,7 @@ const CONGESTED: u8 = 2;
 const DEFERRED: u8 = 4;
 const CATCHING_UP: u8 = 8;
 const SKIPPED: u8 = 16;
+const READS_BUNDLES: u8 = 32;
 
 /// The longest UDP payload that needs no fragments on a path with the minimum MTU of IPv6, 1280 bytes (RFC 8200 §5).
 pub(crate) const SAFE_DATAGRAM: usize = 1_232;
@@ -129,6 +131,8 @@ pub(crate) struct Piece<'a> {
     pub(crate) ticket: Ticket,
     pub(crate) scope: Scope,
     pub(crate) position: Position,
+    /// Number of broadcasts in the piece. A piece with several is a [`bundle`], whose bytes are a list of entries.
+    pub(crate) count: u16,
     /// Number of earlier broadcasts of the feed that were unacknowledged when the origin sent the piece, saturating.
     pub(crate) unsettled: u16,
     /// Offset of the bytes in the whole payload.
@@ -143,6 +147,10 @@ impl<'a> Piece<'a> {
     /// Maximum length of the header for an origin's name of `name_len` bytes.
     pub(crate) const fn overhead(name_len: usize) -> usize {
         Data::overhead(name_len) + Ticket::LEN + 9 + 14 + 8
+    }
+
+    pub(crate) const fn serials(&self) -> Range<u32> {
+        self.position.serial..self.position.serial + self.count as u32
     }
 
     /// Returns whether the piece holds the whole payload.
@@ -171,10 +179,18 @@ impl<'a> Piece<'a> {
         let len = u32::try_from(data.payload.len()).map_err(|_| out_of_range)?;
         let (offset, total) = part.unwrap_or((0, len));
         let is_inside = offset.checked_add(len).is_some_and(|end| end <= total);
-        if !is_inside || (len == 0 && total > 0) || position.serial == u32::MAX {
+        let count = match header.kind {
+            KIND_PIECE => 1,
+            _ if part.is_some() => return Err(out_of_range),
+            _ => bundle::count_entries(data.payload, data.sequence)?,
+        };
+        if !is_inside
+            || (len == 0 && total > 0)
+            || position.serial.checked_add(count.into()).is_none()
+        {
             return Err(out_of_range);
         }
-        Ok(Self { ticket, scope, position, unsettled, offset, total, data })
+        Ok(Self { ticket, scope, position, count, unsettled, offset, total, data })
     }
 
     /// Writes the bytes of a user message, without memberlist's type byte.
@@ -187,7 +203,8 @@ impl<'a> Piece<'a> {
         };
         let partial = if self.is_whole() { 0 } else { PARTIAL };
         let requested = if self.data.off_tree { REQUESTED } else { 0 };
-        Header::put(sink, KIND_PIECE, scope | partial | requested, self.data.channel)?;
+        let kind = if self.count == 1 { KIND_PIECE } else { bundle::KIND };
+        Header::put(sink, kind, scope | partial | requested, self.data.channel)?;
         self.ticket.put(sink)?;
         if let Some(Span { region, first, last }) = span {
             sink.put(&[region])?;
@@ -228,6 +245,8 @@ pub(crate) struct PieceAck {
     pub(crate) is_deferred: bool,
     /// Whether the recipient's link is full with the pieces that it requests, so that it asks to be skipped.
     pub(crate) is_catching_up: bool,
+    /// Whether the recipient reads [bundles and trains](bundle). Release 0.1.6 does not, and ignores the flag.
+    pub(crate) reads_bundles: bool,
 }
 
 /// An entry in a message of acks.
@@ -247,9 +266,16 @@ impl Entry for AckEntry {
         if flags & SKIPPED != 0 {
             return Ok(Self::Skipped(ticket.number));
         }
-        let [is_done, is_congested, is_deferred, is_catching_up] =
-            [DONE, CONGESTED, DEFERRED, CATCHING_UP].map(|flag| flags & flag != 0);
-        Ok(Self::Ack(PieceAck { ticket, is_done, is_congested, is_deferred, is_catching_up }))
+        let [is_done, is_congested, is_deferred, is_catching_up, reads_bundles] =
+            [DONE, CONGESTED, DEFERRED, CATCHING_UP, READS_BUNDLES].map(|flag| flags & flag != 0);
+        Ok(Self::Ack(PieceAck {
+            ticket,
+            is_done,
+            is_congested,
+            is_deferred,
+            is_catching_up,
+            reads_bundles,
+        }))
     }
 
     fn put<S: Sink + ?Sized>(&self, sink: &mut S) -> Result<(), Full> {
@@ -261,6 +287,7 @@ impl Entry for AckEntry {
                     (ack.is_congested, CONGESTED),
                     (ack.is_deferred, DEFERRED),
                     (ack.is_catching_up, CATCHING_UP),
+                    (ack.reads_bundles, READS_BUNDLES),
                 ];
                 sink.put(&[flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).sum()])
             }
@@ -615,6 +642,7 @@ mod tests {
             payload: b"hi",
         };
         Piece {
+            count: 1,
             ticket: Ticket { number: 5, attempt: 6 },
             scope: Scope::Span(Span { region: 8, first: 9, last: 10 }),
             position: Position { feed: 11, serial: 12 },

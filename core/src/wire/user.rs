@@ -4,6 +4,7 @@
 //! *envelope*, whose kind selects the decoder.
 
 use super::DecodeError;
+use super::bundle::{self, Segment};
 use super::control::Control;
 use super::difference::{self, TableDigest};
 use super::envelope::{Data, Envelope, Header};
@@ -31,6 +32,8 @@ pub(crate) enum UserMessage<'a> {
     TableDigest(TableDigest),
     /// A fragment of a relayed broadcast.
     Piece(Piece<'a>),
+    /// A part of a piece that is longer than a datagram.
+    Segment(Segment<'a>),
     /// An acknowledgement, a repair request or another control message for relayed broadcasts.
     Relay(RelayControl<'a>),
 }
@@ -47,7 +50,10 @@ impl<'a> UserMessage<'a> {
             speaker::KIND => Self::Speaker(Speaker::read(&header)),
             nearby::KIND => Self::Nearby(Nearby::read(header)?),
             difference::KIND => Self::TableDigest(TableDigest::read(header)?),
-            relay::KIND_PIECE => Self::Piece(Piece::read(header)?),
+            bundle::KIND if header.flags & bundle::SEGMENT != 0 => {
+                Self::Segment(Segment::read(header)?)
+            }
+            relay::KIND_PIECE | bundle::KIND => Self::Piece(Piece::read(header)?),
             relay::KIND_CONTROL => Self::Relay(RelayControl::read(header)?),
             _ => match Envelope::read(header)? {
                 Envelope::Data(data) => Self::Rumor(data, header.chosen_tree()),

@@ -28,6 +28,8 @@ pub(super) struct Contents {
     copies: u64,
     /// Pieces of the relay route.
     pieces: u64,
+    /// Further rumours that share those pieces.
+    bundled: u64,
     cause: Cause,
 }
 
@@ -44,9 +46,9 @@ impl InFlight {
         let datagram = node.last_datagram();
         let copies = datagram.rumors().iter().map(|&(_, copies)| u64::from(copies)).sum();
         let label = digest(&node.params().label);
-        let pieces = datagram.pieces().into();
+        let (pieces, bundled) = (datagram.pieces().into(), datagram.bundled().into());
         let (key, load) =
-            (digest(bytes), Contents { label, copies, pieces, cause: datagram.cause });
+            (digest(bytes), Contents { label, copies, pieces, bundled, cause: datagram.cause });
         if self.loads.insert(key, load).is_none() {
             self.order.push_back(key);
         }
@@ -133,9 +135,12 @@ impl Counters {
         let pieces = self.pieces - before.pieces;
         if load.pieces > 0 || pieces > 0 {
             let counted = pieces + self.controls_refused - before.controls_refused;
-            return (pieces > load.pieces || counted < load.pieces || known > pieces).then(|| {
-                format!("{load:?} came, {pieces} pieces and {known} known rumours are counted")
-            });
+            return (pieces > load.pieces
+                || counted < load.pieces
+                || known > pieces + load.bundled)
+                .then(|| {
+                    format!("{load:?} came, {pieces} pieces and {known} known rumours are counted")
+                });
         }
         // A payload without a channel header is a direct message to some nodes and a rumour to others, so count both.
         let messages = self.told.messages - before.told.messages;

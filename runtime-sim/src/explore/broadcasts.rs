@@ -3,6 +3,8 @@
 //! No cache can be so small that it holds only one broadcast, because a payload of several datagrams may take at most a
 //! quarter of the cache. The origin therefore writes *fillers* after the window, which push the first broadcast out of
 //! every cache that may evict it. The writer obeys backpressure, and the fillers are checked like the two broadcasts.
+//!
+//! In the subject *bundles*, `a` starts one broadcast, whose acks allow bundles, and then a burst of short ones.
 
 use core::time::Duration;
 use std::sync::LazyLock;
@@ -52,6 +54,15 @@ const RELAYED_LENS: [usize; 4] = [RELAY_BYTES / 4; 4];
 /// A size of jumbo frames in bytes that cuts such a payload into three pieces. Fourteen would allow too many schedules.
 const RELAY_PACKET_SIZE: usize = 6_000;
 
+/// The second of these broadcasts puts so many bytes in flight that the later ones share two pieces.
+const BUNDLED_LENS: [usize; 7] = [1, 2_100, 10, 3_000, 3_000, 1, 100];
+const BURST_AT: Duration = Duration::from_millis(50);
+const BUNDLE_TIMING: Timing = Timing {
+    calls: &[Duration::ZERO, BURST_AT],
+    moments: &[Duration::ZERO, BURST_AT],
+    ..RELAY_TIMING
+};
+
 /// The cache of the trees in bytes. The first broadcast is pushed in a datagram, and the others are fetched over streams.
 const TREE_CACHE_BYTES: usize = 8_000;
 const TREE_LENS: [usize; 5] = [1_000, 2_000, 2_000, 2_000, 2_000];
@@ -70,6 +81,7 @@ static PATTERN: LazyLock<Vec<u8>> = LazyLock::new(|| (0..251).cycle().take(RELAY
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Carrier {
     Relays,
+    Bundles,
     Trees,
 }
 
@@ -95,6 +107,7 @@ impl Broadcasts {
     pub(super) fn new(carrier: Carrier, members: usize) -> Self {
         let lens: &[usize] = match carrier {
             Carrier::Relays => &RELAYED_LENS,
+            Carrier::Bundles => &BUNDLED_LENS,
             Carrier::Trees => &TREE_LENS,
         };
         Self { carrier, lens, accepted: 0, accounts: vec![Account::default(); members] }
@@ -106,7 +119,12 @@ impl Broadcasts {
     }
 
     fn may_write(&self, cluster: &SmallCluster) -> bool {
-        let due = if cluster.elapsed() < FILLERS_AT { FIRST_BROADCASTS } else { self.lens.len() };
+        let (first, rest_at) = if self.carrier == Carrier::Bundles {
+            (1, BURST_AT)
+        } else {
+            (FIRST_BROADCASTS, FILLERS_AT)
+        };
+        let due = if cluster.elapsed() < rest_at { first } else { self.lens.len() };
         self.accepted < due
             && cluster.can_act(ORIGIN)
             && !cluster.has_ended(ORIGIN)
@@ -146,6 +164,7 @@ impl Subject for Broadcasts {
     fn timing(&self) -> Timing {
         match self.carrier {
             Carrier::Relays => RELAY_TIMING,
+            Carrier::Bundles => BUNDLE_TIMING,
             Carrier::Trees => TREE_TIMING,
         }
     }
@@ -154,7 +173,7 @@ impl Subject for Broadcasts {
         let mut config = Config::quick();
         let mut extra = ExtraConfig::default();
         match self.carrier {
-            Carrier::Relays => {
+            Carrier::Relays | Carrier::Bundles => {
                 config.packet_size_max = RELAY_PACKET_SIZE;
                 config.payload_cache_bytes_max = RELAY_BYTES;
                 extra.relay_bytes_max = RELAY_BYTES;
@@ -174,20 +193,25 @@ impl Subject for Broadcasts {
 
     fn act(&mut self, cluster: &mut SmallCluster) {
         while self.may_write(cluster) {
-            let index = self.accepted;
+            let is_burst = self.carrier == Carrier::Bundles && self.accepted > 0;
+            let indexes = self.accepted..if is_burst { self.lens.len() } else { self.accepted + 1 };
             let origin = cluster.world.node(ORIGIN).expect("the origin runs");
             for (member, node) in cluster.running() {
                 if member != ORIGIN && lists_present_boot(origin, node) {
-                    self.accounts[member.index()].owed.push(index);
+                    self.accounts[member.index()].owed.extend(indexes.clone());
                 }
             }
-            cluster.narrate(format_args!("{} starts broadcast {index}", name_of(ORIGIN)));
-            let payload = self.payload(index);
-            let started = cluster
-                .world
-                .call(ORIGIN, |ctl, _| ctl.call(|node, now| node.broadcast(now, CHANNEL, payload)));
-            started.expect("the payload is within the limit");
-            self.accepted += 1;
+            for index in indexes.clone() {
+                cluster.narrate(format_args!("{} starts broadcast {index}", name_of(ORIGIN)));
+            }
+            self.accepted = indexes.end;
+            let start_all = |node: &mut Node, now| {
+                for index in indexes {
+                    node.broadcast(now, CHANNEL, self.payload(index))
+                        .expect("the payload is within the limit");
+                }
+            };
+            cluster.world.call(ORIGIN, |ctl, _| ctl.call(start_all));
         }
     }
 

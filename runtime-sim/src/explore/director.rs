@@ -190,6 +190,7 @@ fn describe_fate(kind: FaultKind) -> String {
 
 const fn describe_datagram(datagram: &Datagram) -> &'static str {
     match datagram.cause {
+        _ if datagram.bundled() > 0 => "a bundle of broadcasts",
         _ if datagram.pieces() > 0 => "a piece of a broadcast",
         Cause::Probe => "a ping",
         Cause::RelayedProbe => "an indirect ping",

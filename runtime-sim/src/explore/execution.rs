@@ -31,6 +31,8 @@ pub(crate) enum SubjectName {
     Membership,
     /// Broadcasts on the relay route
     Relay,
+    /// Short broadcasts that share pieces on the relay route
+    Bundles,
     /// Broadcasts on trees
     Trees,
     /// Reliable direct messages
@@ -131,6 +133,7 @@ impl Execution {
         let subject: Box<dyn Subject> = match bounds.subject {
             SubjectName::Membership => Box::new(Membership::default()),
             SubjectName::Relay => Box::new(Broadcasts::new(Carrier::Relays, members)),
+            SubjectName::Bundles => Box::new(Broadcasts::new(Carrier::Bundles, members)),
             SubjectName::Trees => Box::new(Broadcasts::new(Carrier::Trees, members)),
             SubjectName::Direct => Box::new(DirectMessages::new(members)),
         };

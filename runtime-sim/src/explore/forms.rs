@@ -20,6 +20,7 @@ pub(crate) fn long_form(subject: SubjectName, seed: u64) -> Vec<Bounds> {
     let groups: &[&[FaultKind]] = match subject {
         SubjectName::Membership => &[&[Mute, Deaf, Pause], &[Restart, Leave, Crash]],
         SubjectName::Relay => &[&[Lose, Deaf], &[Mute, Deaf, Restart]],
+        SubjectName::Bundles => &[&[Lose, Restart]],
         SubjectName::Trees => &[&[Lose, Reset, Deaf]],
         SubjectName::Direct => &[&[Reset, Stall, Restart]],
     };

@@ -2,6 +2,7 @@
 //!
 //! | file | contents |
 //! |---|---|
+//! | `bursts` | short broadcasts that share pieces, and long pieces on fast paths |
 //! | `capacity` | narrow uplinks, overload, and members that are slower than the rest |
 //! | `contract` | writers that must wait, members that are left behind, and exact counts of losses |
 //! | `faults` | cut links, crashes, partitions, and members that join or leave |
@@ -13,6 +14,7 @@
 //!
 //! Forged messages of the route are tested in `core/tests/relays.rs`.
 
+mod bursts;
 mod capacity;
 mod contract;
 mod faults;

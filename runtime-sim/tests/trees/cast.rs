@@ -364,19 +364,33 @@ impl Cast {
     }
 
     pub(crate) fn say_long(&mut self, index: usize, channel: Channel, len: usize) -> usize {
-        let number = self.said.len();
-        let mut payload = (number as u64).to_be_bytes().to_vec();
-        // A prime period, so that a piece at the wrong offset changes the payload.
-        payload.extend((payload.len()..len).map(|offset| (offset % 251) as u8));
-        payload.truncate(len);
-        let (at, owed) = (self.world.now(), self.members());
-        let (who, now) = (id(index), self.world.now());
-        self.world.watch_mut().hear(who, number, Receipt { at: now, from: None });
-        let said = self
-            .world
-            .act(who, |ctl, _| ctl.act(|node, now| node.broadcast(now, channel, &payload)));
-        self.said.push(Broadcast { id: said.unwrap().short(), at, payload, owed });
-        number
+        self.say_at_once(index, [(channel, len)]);
+        self.said.len() - 1
+    }
+
+    /// Starts broadcasts with these channels and lengths, before the member is polled again.
+    pub(crate) fn say_at_once(
+        &mut self,
+        index: usize,
+        broadcasts: impl IntoIterator<Item = (Channel, usize)>,
+    ) {
+        let (at, owed, mut payloads) = (self.world.now(), self.members(), Vec::new());
+        for ((channel, len), number) in broadcasts.into_iter().zip(self.said.len()..) {
+            let mut payload = (number as u64).to_be_bytes().to_vec();
+            // A prime period, so that a piece at the wrong offset changes the payload.
+            payload.extend((payload.len()..len).map(|offset| (offset % 251) as u8));
+            payload.truncate(len);
+            self.world.watch_mut().hear(id(index), number, Receipt { at, from: None });
+            payloads.push((channel, payload));
+        }
+        self.world.act(id(index), |ctl, _| {
+            ctl.act(|node, now| {
+                for (channel, payload) in payloads {
+                    let id = node.broadcast(now, channel, &payload).unwrap().short();
+                    self.said.push(Broadcast { id, at, payload, owed: owed.clone() });
+                }
+            });
+        });
     }
 
     /// Has these talk in turn, for so long, with so much time between. Returns what they said.

@@ -8,6 +8,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Range;
 
+use super::bundle::Bundle;
 use super::rumor_cost;
 use crate::broadcast::rumor::Rumor;
 use crate::time::Instant;
@@ -19,7 +20,7 @@ const REPEATS_MAX: usize = 8;
 
 #[derive(Debug)]
 struct ArchivedRumor {
-    rumor: Arc<Rumor>,
+    bundle: Bundle,
     /// Time at which the origin sent the last piece. The entry expires relative to this time. If it expired relative to
     /// its arrival, a series of joining members could keep the broadcast alive forever.
     started_at: Instant,
@@ -50,22 +51,32 @@ impl Archive {
 
     /// Returns whether `len` bytes of a kept broadcast may be relayed again, and counts them if so.
     pub(super) fn allow_repeat(&mut self, position: Position, len: usize) -> bool {
-        self.rumors.get_mut(&position).is_some_and(|archived| {
-            archived.repeated = archived.repeated.saturating_add(len.max(1));
-            archived.repeated <= REPEATS_MAX * archived.rumor.payload.len().max(1)
+        self.rumors.get_mut(&self.find_start(position)).is_some_and(|archived| {
+            // A repeated bundle may be longer than the entry of its first broadcast, if that broadcast has arrived singly.
+            let whole = archived.bundle.head.payload.len().max(1);
+            archived.repeated = archived.repeated.saturating_add(len.clamp(1, whole));
+            archived.repeated <= REPEATS_MAX * whole
         })
+    }
+
+    /// Returns the position of the bundle that contains a broadcast, or else the broadcast's own position.
+    fn find_start(&self, position: Position) -> Position {
+        let before = self.rumors.range(Position { serial: 0, ..position }..=position).next_back();
+        let around =
+            before.filter(|(start, it)| position.serial - start.serial < it.bundle.count.into());
+        around.map_or(position, |(&start, _)| start)
     }
 
     pub(super) fn insert(
         &mut self,
         position: Position,
-        rumor: Arc<Rumor>,
+        bundle: Bundle,
         started_at: Instant,
         bytes_max: usize,
     ) {
-        self.bytes += rumor_cost(&rumor);
-        match self.rumors.insert(position, ArchivedRumor { rumor, started_at, repeated: 0 }) {
-            Some(before) => self.bytes -= rumor_cost(&before.rumor),
+        self.bytes += bundle.cost();
+        match self.rumors.insert(position, ArchivedRumor { bundle, started_at, repeated: 0 }) {
+            Some(before) => self.bytes -= before.bundle.cost(),
             None => {
                 self.order.push_back(position);
                 self.new = (self.new + 1).min(self.order.len());
@@ -88,7 +99,7 @@ impl Archive {
     fn forget_first(&mut self) {
         if let Some(archived) = self.order.pop_front().and_then(|first| self.rumors.remove(&first))
         {
-            self.bytes -= rumor_cost(&archived.rumor);
+            self.bytes -= archived.bundle.cost();
         }
     }
 
@@ -97,9 +108,15 @@ impl Archive {
         let latest = self.order.iter().rev().take(core::mem::take(&mut self.new));
         let mut rumors = Vec::new();
         for archived in latest.filter_map(|position| self.rumors.get(position)) {
-            if let Some(rest) = bytes_max.checked_sub(rumor_cost(&archived.rumor)) {
-                bytes_max = rest;
-                rumors.push(Arc::clone(&archived.rumor));
+            // A bundle of which not even the packed form fits is not worth unpacking.
+            if archived.bundle.cost() > bytes_max {
+                continue;
+            }
+            for rumor in Vec::from_iter(archived.bundle.unpack(0)).into_iter().rev() {
+                if let Some(rest) = bytes_max.checked_sub(rumor_cost(&rumor)) {
+                    bytes_max = rest;
+                    rumors.push(rumor);
+                }
             }
         }
         rumors.reverse();
@@ -125,7 +142,7 @@ impl Archive {
                     offers.push(Offer {
                         feed: first.feed,
                         first: first.serial,
-                        end: end.serial + 1,
+                        end: end.serial + u32::from(newest.bundle.count),
                         age_tenths,
                     });
                 }
@@ -142,11 +159,15 @@ impl Archive {
         &self,
         feed: u64,
         serials: Range<u32>,
-    ) -> impl Iterator<Item = (u32, &Rumor, Instant)> {
-        let found = self.rumors.range(
-            Position { feed, serial: serials.start }..Position { feed, serial: serials.end },
-        );
-        found.map(|(position, archived)| (position.serial, &*archived.rumor, archived.started_at))
+    ) -> impl Iterator<Item = (u32, Arc<Rumor>, Instant)> {
+        let Range { start, end } = serials;
+        let first = self.find_start(Position { feed, serial: start });
+        self.rumors.range(first..Position { feed, serial: end }).flat_map(move |(position, it)| {
+            let rumors = it.bundle.unpack(start.saturating_sub(position.serial) as usize);
+            (start.max(position.serial)..end)
+                .zip(rumors)
+                .map(|(serial, rumor)| (serial, rumor, it.started_at))
+        })
     }
 
     /// Returns the serial from which the kept broadcasts of a feed were not started before `then`.
@@ -180,7 +201,7 @@ mod tests {
         for (second, &(feed, serial)) in (0..).zip(positions) {
             let (rumor, at) =
                 (Arc::new(Rumor::sample(Channel(1))), Instant::from_micros(second * 1_000_000));
-            archive.insert(Position { feed, serial }, rumor, at, usize::MAX);
+            archive.insert(Position { feed, serial }, rumor.into(), at, usize::MAX);
         }
         archive
     }
@@ -208,7 +229,8 @@ mod tests {
                 archive
                     .find(1, 1..u32::MAX)
                     .filter_map(|(serial, rumor, at)| {
-                        Fragment::whole(rumor, Position { feed: 1, serial }, at)?.answer(range, 100)
+                        Fragment::whole(&rumor, Position { feed: 1, serial }, at)?
+                            .answer(range, 100)
                     })
                     .map(|fragment| (fragment.offset, fragment.bytes)),
             )
@@ -233,7 +255,7 @@ mod tests {
         let cost = rumor_cost(&rumor);
         archive.insert(
             Position { feed: 1, serial: 3 },
-            rumor,
+            rumor.into(),
             Instant::from_micros(3_000_000),
             3 * cost,
         );

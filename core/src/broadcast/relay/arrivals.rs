@@ -4,6 +4,7 @@
 //! node has no room for the piece, it still forwards the piece, and its ack names the node itself as skipped.
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
@@ -12,12 +13,14 @@ use bytes::Bytes;
 use super::duties::{Duty, DutyId};
 use super::fragment::Fragment;
 use super::reassembly::NotStored;
-use super::{COPIES_MAX, RelayRoute, origin_name};
-use crate::broadcast::rumor::{Rumor, RumorKey};
+use super::{Bundle, COPIES_MAX, RelayRoute, origin_name};
+use crate::broadcast::rumor::{Rumor, RumorKey, numbered_keys};
 use crate::context::Context;
 use crate::membership::member::MemberState;
 use crate::membership::table::{Record, Table};
 use crate::time::Instant;
+use crate::wire::bundle::{BundleEntry, Segment};
+use crate::wire::envelope::Data;
 use crate::wire::relay::{Piece, PieceAck, Position, Scope, Ticket};
 
 /// Queueing delay above which this node's acks ask peers to choose other relays.
@@ -25,8 +28,8 @@ const BUSY_QUEUE: Duration = Duration::from_millis(50);
 
 /// The use that this node has itself made of a received piece.
 #[derive(Clone, Copy, Debug)]
-struct Reception {
-    key: RumorKey,
+struct Reception<'a> {
+    keys: &'a [RumorKey],
     /// Whether this node had already received the whole broadcast, or had given it up.
     is_known: bool,
     /// Whether this node needs the piece, but had no room for it.
@@ -46,7 +49,6 @@ impl RelayRoute {
         piece: &Piece<'_>,
         (key, is_known): (RumorKey, bool),
     ) -> Option<Bytes> {
-        cx.stats.pieces_received += 1;
         let position = piece.position;
         let is_foreign = self.own.find(position.feed).is_none();
         if is_foreign {
@@ -55,7 +57,7 @@ impl RelayRoute {
         let is_known = is_known || !is_foreign || self.feeds.is_closed(position);
         let stored = if is_known {
             cx.stats.rumor_duplicates += u64::from(piece.offset == 0);
-            self.feeds.on_complete(position);
+            self.feeds.on_complete(position, 1);
             Ok(None)
         } else {
             self.store(cx.now, key, piece).inspect(|_| self.on_useful_piece(cx.now, piece))
@@ -65,13 +67,65 @@ impl RelayRoute {
             table,
             from,
             piece,
-            Reception { key, is_known, is_refused: stored.is_err() },
+            Reception { keys: &[key], is_known, is_refused: stored.is_err() },
         );
         let payload = stored.ok().flatten();
         if payload.is_none() && self.sequencer.is_holding() {
             self.sequencer.release(position.feed, self.feeds.first_awaited(position.feed));
         }
         payload
+    }
+
+    /// Relays and acknowledges a piece with several broadcasts. Returns for each of them whether it is new. The caller must
+    /// pass all of them to [`accept`](Self::accept).
+    ///
+    /// `observe` is called for each broadcast that its feed lacks, and must return `false` if another route has brought it.
+    pub(in crate::broadcast) fn on_bundle(
+        &mut self,
+        cx: &mut Context,
+        table: &Table,
+        from: SocketAddr,
+        piece: &Piece<'_>,
+        mut observe: impl FnMut(RumorKey, BundleEntry<'_>) -> bool,
+    ) -> Vec<bool> {
+        let feed = piece.position.feed;
+        let is_foreign = self.own.find(feed).is_none();
+        if is_foreign {
+            self.feeds.on_piece(cx.now, table, piece);
+        }
+        let lacks_all = self.feeds.is_in_one_gap(feed, piece.serials());
+        let Data { origin, epoch, sequence, payload, .. } = piece.data;
+        let key_of = numbered_keys(origin, epoch);
+        let mut keys = Vec::with_capacity(piece.count.into());
+        keys.extend(
+            BundleEntry::read_all(payload)
+                .map(|it| key_of(sequence + u64::from(it.sequence_offset))),
+        );
+        let mut are_new = Vec::with_capacity(keys.len());
+        for ((entry, serial), &key) in
+            BundleEntry::read_all(payload).zip(piece.serials()).zip(&keys)
+        {
+            let is_lacking = lacks_all || !self.feeds.is_closed(Position { feed, serial });
+            are_new.push(is_foreign && is_lacking && observe(key, entry));
+        }
+        let is_known = !are_new.contains(&true);
+        if !is_known {
+            self.on_useful_piece(cx.now, piece);
+        }
+        self.relay(cx, table, from, piece, Reception { keys: &keys, is_known, is_refused: false });
+        are_new
+    }
+
+    /// Stores a segment. Returns the encoded piece if the segment completes its train.
+    pub(in crate::broadcast) fn on_segment(
+        &mut self,
+        now: Instant,
+        from: SocketAddr,
+        segment: &Segment<'_>,
+    ) -> Option<Vec<u8>> {
+        let train = self.incoming_trains.insert(now, from, segment)?;
+        self.controls.weigh_next_ack(from, segment.train.segments.into());
+        Some(train)
     }
 
     /// Keeps the bytes of a piece. Returns the payload if the piece completes it.
@@ -99,9 +153,9 @@ impl RelayRoute {
         table: &Table,
         from: SocketAddr,
         piece: &Piece<'_>,
-        reception: Reception,
+        reception: Reception<'_>,
     ) {
-        let Reception { key, is_known, is_refused } = reception;
+        let Reception { keys, is_known, is_refused } = reception;
         let len = Fragment::wire_len_of(piece);
         if piece.scope != Scope::Recipient && self.is_blind(table, piece.data.origin) {
             // An ack would claim that all members in the scope have the piece. Without an ack, the parent gives the scope to
@@ -109,7 +163,7 @@ impl RelayRoute {
             cx.stats.pieces_abandoned += 1;
             return;
         }
-        let mut plan = self.forwarder.plan(piece.scope, len);
+        let mut plan = self.forwarder.plan(cx, piece.scope, len);
         if plan.len() == 0 {
             let mut duty = Duty::default();
             duty.skip(is_refused.then_some(self.forwarder.my_key));
@@ -142,7 +196,7 @@ impl RelayRoute {
         };
         let id = DutyId::Parent { ticket: piece.ticket.number, addr: from };
         plan.skips_me = is_refused;
-        self.forwarder.serve(cx, table, id, Fragment::received(cx.now, piece, key, origin), plan);
+        self.forwarder.serve(cx, table, id, Fragment::received(cx.now, piece, keys, origin), plan);
         // If the duty has finished already, the immediate ack below says so, and no second ack is needed.
         self.forwarder.pop_finished();
         self.on_poll(cx.now, from, piece.ticket);
@@ -188,26 +242,27 @@ impl RelayRoute {
             is_congested: duty.is_congested,
             is_deferred,
             is_catching_up: self.requests.is_catching_up(now),
+            reads_bundles: true,
         };
         self.controls.acknowledge(now, to, ack, if ack.is_done { &duty.skipped } else { &[] });
     }
 
-    /// Records that the broadcast at `position` is complete, and queues `rumor` for delivery in the order of its feed.
+    /// Records that the broadcasts at `position` are complete, and queues them for delivery in the order of their feed.
     ///
-    /// Pass `None` if the application has already received the broadcast.
+    /// Pass `None` for one broadcast that the application has already received.
     pub(in crate::broadcast) fn accept(
         &mut self,
         cx: &mut Context,
         position: Position,
-        rumor: Option<(Arc<Rumor>, SocketAddr)>,
+        bundle: Option<(Bundle, SocketAddr)>,
     ) {
-        self.feeds.on_complete(position);
+        self.feeds.on_complete(position, bundle.as_ref().map_or(1, |(bundle, _)| bundle.count));
         let awaited = self.feeds.first_awaited(position.feed);
-        let Some((rumor, from)) = rumor else {
+        let Some((bundle, from)) = bundle else {
             return self.sequencer.release(position.feed, awaited);
         };
-        self.archive_received(cx, position, &rumor);
-        self.sequencer.push(cx, position, (rumor, from), awaited, self.bytes_max / 2);
+        self.archive_received(cx, position, bundle.clone());
+        self.sequencer.push(cx, position, (bundle, from), awaited, self.bytes_max / 2);
     }
 
     /// Delivers the broadcasts that have waited too long for earlier ones. Call this at each gossip tick.
@@ -231,15 +286,15 @@ impl RelayRoute {
         position: Position,
         rumor: &Arc<Rumor>,
     ) {
-        self.archive_received(cx, position, rumor);
+        self.archive_received(cx, position, Arc::clone(rumor).into());
         self.accept(cx, position, None);
         if let Some(feed) = self.feeds.get_mut(position.feed) {
             feed.is_own = true;
         }
     }
 
-    fn archive_received(&mut self, cx: &Context, position: Position, rumor: &Arc<Rumor>) {
-        let started_at = cx.now.before(Duration::from_millis(rumor.age_ms.into()));
-        self.archive.insert(position, Arc::clone(rumor), started_at, self.bytes_max);
+    fn archive_received(&mut self, cx: &Context, position: Position, bundle: Bundle) {
+        let started_at = cx.now.before(Duration::from_millis(bundle.head.age_ms.into()));
+        self.archive.insert(position, bundle, started_at, self.bytes_max);
     }
 }

@@ -15,11 +15,11 @@ use core::time::Duration;
 use smallvec::SmallVec;
 
 use super::duties::Duty;
-use super::fragment::{Fragment, message_room};
+use super::fragment::Fragment;
+use super::packer::Packer;
 use super::{rumor_cost, sequence_of};
 use crate::broadcast::rumor::{Rumor, RumorId};
 use crate::broadcast::rumors::SEQUENCE_BLOCK_BITS;
-use crate::context::Context;
 use crate::hash::mix;
 use crate::identity::Channel;
 use crate::time::Instant;
@@ -275,8 +275,14 @@ impl Backlog {
         position
     }
 
-    /// Takes the next piece. The piece counts against the window until [`on_done`](Self::on_done) is called.
-    pub(super) fn pop_piece(&mut self, cx: &Context) -> Option<OwnPiece> {
+    /// Takes the next piece, which short broadcasts share. The piece counts against the window until [`on_done`](Self::on_done) is called.
+    ///
+    /// `room_after` must return the maximum number of bytes that follow a header of a given length.
+    pub(super) fn pop_piece(
+        &mut self,
+        now: Instant,
+        room_after: impl Fn(usize) -> usize,
+    ) -> Option<OwnPiece> {
         let Current { queued, position, sent } = match self.current.take() {
             Some(current) => current,
             None => {
@@ -284,26 +290,40 @@ impl Backlog {
             }
         };
         let QueuedRumor { ref rumor, class, predecessors } = queued;
-        let Some(whole) = Fragment::whole(rumor, position, cx.now) else {
+        let Some(whole) = Fragment::whole(rumor, position, now) else {
             self.release(class, rumor);
             return None;
         };
         // The pieces get equal lengths, so that their relays share the load evenly.
         let rest = rumor.payload.len() - sent;
-        let pieces = rest.div_ceil(message_room(cx, whole.overhead()));
+        let room = room_after(whole.overhead());
+        let pieces = rest.div_ceil(room);
         let end = sent + rest.div_ceil(pieces.max(1));
-        let fragment =
+        let mut fragment =
             if end - sent == rumor.payload.len() { whole } else { whole.slice(sent..end) };
-        let earlier_peak = if self.in_flight == 0 { 0 } else { self.flight_peak };
-        self.in_flight += fragment.wire_len();
-        self.flight_peak = earlier_peak.max(self.in_flight);
         let mut completes = SmallVec::new();
         if end < rumor.payload.len() {
             self.current = Some(Current { queued, position, sent: end });
         } else {
             self.release(class, rumor);
             completes.push(queued.rumor);
+            let mut packer = Packer::new(fragment, room);
+            // If a later broadcast had to wait for another feed, and that feed for an earlier one, the bundle would wait for itself.
+            while let Some(QueuedRumor { rumor, .. }) =
+                self.queue.front().filter(|next| next.predecessors == predecessors)
+                && !self.is_exhausted()
+                && packer.try_add(rumor.key, sequence_of(&rumor.id), rumor.channel, &rumor.payload)
+                && let Some(next) = self.queue.pop_front()
+            {
+                self.take_position();
+                self.release(next.class, &next.rumor);
+                completes.push(next.rumor);
+            }
+            fragment = packer.finish();
         }
+        let earlier_peak = if self.in_flight == 0 { 0 } else { self.flight_peak };
+        self.in_flight += fragment.wire_len();
+        self.flight_peak = earlier_peak.max(self.in_flight);
         Some(OwnPiece { fragment, position, completes, predecessors })
     }
 
@@ -403,10 +423,12 @@ mod tests {
 
     #[test]
     fn a_payload_leaves_in_equally_long_pieces() {
-        let (mut backlog, cx) = (Backlog::new(1, WINDOW_MAX), Context::sample());
+        let mut backlog = Backlog::new(1, WINDOW_MAX);
         backlog.push(rumor(1, 3_000), usize::MAX);
         let mut pieces = Vec::new();
-        while let Some(OwnPiece { fragment, position, completes, .. }) = backlog.pop_piece(&cx) {
+        while let Some(OwnPiece { fragment, position, completes, .. }) =
+            backlog.pop_piece(NOW, |_| 1_100)
+        {
             let is_sending = completes.is_empty();
             assert_eq!(
                 (backlog.is_sending(position), backlog.has_sendable(0)),
@@ -427,7 +449,7 @@ mod tests {
         assert_eq!(queued, [true, true, true, false]);
         assert_eq!(backlog.retain(|rumor| rumor.channel == Channel(2)), 2);
         assert_eq!((backlog.len(), backlog.bytes()), (1, cost));
-        assert_eq!(backlog.pop_piece(&Context::sample()).unwrap().position.serial, 1);
+        assert_eq!(backlog.pop_piece(NOW, |_| 1_100).unwrap().position.serial, 1);
     }
 
     #[test]
@@ -486,9 +508,9 @@ mod tests {
 
     #[test]
     fn the_last_piece_of_a_payload_does_not_close_the_window() {
-        let (mut backlog, cx) = (Backlog::new(1, WINDOW_MAX), Context::sample());
+        let mut backlog = Backlog::new(1, WINDOW_MAX);
         backlog.push(rumor(1, 100_000), usize::MAX);
-        let pieces = core::iter::from_fn(|| backlog.pop_piece(&cx));
+        let pieces = core::iter::from_fn(|| backlog.pop_piece(NOW, |_| 1_100));
         let lens: Vec<_> = pieces.map(|piece| piece.fragment.wire_len()).collect();
         for (index, &len) in lens.iter().enumerate() {
             let mut duty = Duty::default();

@@ -36,6 +36,8 @@ struct AckBatch {
     /// Time at which the batch is sent.
     until: Instant,
     acks: Vec<AckEntry>,
+    /// Number of datagrams that the acks cover beyond one each, because they answer trains.
+    further_datagrams: usize,
     /// Whether the batch is sent as soon as the runtime polls. Until then, it collects the acks of further datagrams.
     is_urgent: bool,
 }
@@ -105,6 +107,7 @@ impl Controls {
                 to,
                 until: now + ACK_DELAY,
                 acks,
+                further_datagrams: 0,
                 is_urgent: true,
             });
         };
@@ -113,12 +116,20 @@ impl Controls {
         }
         let batch = &mut self.batches[index];
         batch.acks.extend(entries);
-        batch.is_urgent |= batch.acks.len() >= ACKS_MAX;
+        batch.is_urgent |= batch.acks.len() + batch.further_datagrams >= ACKS_MAX;
+    }
+
+    /// Lets the next ack to a peer count as this many datagrams. A few trains fill that peer's window, so their acks must not wait.
+    pub(super) fn weigh_next_ack(&mut self, to: SocketAddr, datagrams: usize) {
+        if let Some(batch) = self.batches.iter_mut().find(|batch| batch.to == to) {
+            batch.further_datagrams = ACKS_MAX.min(batch.further_datagrams + datagrams - 1);
+        }
     }
 
     fn flush(&mut self, index: usize) {
         let batch = &mut self.batches[index];
         batch.is_urgent = false;
+        batch.further_datagrams = 0;
         let to = batch.to;
         let acks = core::mem::take(&mut batch.acks);
         self.send_acks(to, &acks);
@@ -156,6 +167,7 @@ mod tests {
     const NOW: Instant = Instant::ZERO;
 
     const ACK: PieceAck = PieceAck {
+        reads_bundles: true,
         ticket: Ticket { number: 7, attempt: 0 },
         is_done: true,
         is_congested: false,

@@ -32,8 +32,8 @@ pub(super) const SKIPPED_MAX: usize = 32;
 /// Identifies a duty by its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum DutyId {
-    /// The piece belongs to a broadcast of the local application, in the own feed of `class`.
-    Own { class: TrafficClass, serial: u32, offset: u32 },
+    /// The piece belongs to `count` broadcasts of the local application, in the own feed of `class`.
+    Own { class: TrafficClass, serial: u32, offset: u32, count: u16 },
     /// The piece came from the member at `addr`. `ticket` is the number by which that member matches acks to its copy.
     Parent { ticket: u32, addr: SocketAddr },
     /// The pieces answer a member's request for broadcasts of a feed.
@@ -138,7 +138,7 @@ impl Duties {
 
     /// Returns the lowest serial number that is still in flight in one of this node's own feeds.
     pub(super) fn first_own_serial(&self, class: TrafficClass) -> Option<u32> {
-        match self.open.range(DutyId::Own { class, serial: 0, offset: 0 }..).next()? {
+        match self.open.range(DutyId::Own { class, serial: 0, offset: 0, count: 0 }..).next()? {
             (&DutyId::Own { class: found, serial, .. }, _) if found == class => Some(serial),
             _ => None,
         }
@@ -234,7 +234,11 @@ mod tests {
         duties.open(NOW, parent(1), 1);
         assert_eq!(duties.first_own_serial(TrafficClass::Writes), None);
         for serial in [9, 5] {
-            duties.open(NOW, DutyId::Own { class: TrafficClass::Writes, serial, offset: 0 }, 1);
+            duties.open(
+                NOW,
+                DutyId::Own { class: TrafficClass::Writes, serial, offset: 0, count: 1 },
+                1,
+            );
         }
         assert_eq!(duties.first_own_serial(TrafficClass::Writes), Some(5));
         assert_eq!(duties.first_own_serial(TrafficClass::Ordinary), None);

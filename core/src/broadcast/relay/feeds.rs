@@ -195,6 +195,12 @@ impl Feeds {
             && self.first_missing(feed, serial) != Some(serial)
     }
 
+    /// Returns whether one gap contains all of these serials.
+    pub(super) fn is_in_one_gap(&self, feed: u64, serials: Range<u32>) -> bool {
+        let first = self.gaps_after(feed, serials.start).next();
+        first.is_some_and(|(start, gap)| start <= serials.start && serials.end <= gap.end)
+    }
+
     /// Iterates over the feeds that have gaps.
     pub(super) fn with_gaps(&self) -> impl Iterator<Item = u64> {
         let first_from =
@@ -235,7 +241,7 @@ impl Feeds {
     pub(super) fn on_piece(&mut self, now: Instant, table: &Table, piece: &Piece<'_>) {
         let Position { feed, serial } = piece.position;
         let is_pushed = !piece.data.off_tree;
-        let Some(state) = self.note(feed, serial + 1, now) else { return };
+        let Some(state) = self.note(feed, piece.serials().end, now) else { return };
         if state.epoch.is_none() {
             state.origin = origin_name(table, piece);
             state.epoch = Some(piece.data.epoch);
@@ -261,7 +267,7 @@ impl Feeds {
         {
             state.end = arrived_end;
             state.settled = arrived_end;
-            self.note(feed, serial + 1, now);
+            self.note(feed, piece.serials().end, now);
         }
     }
 
@@ -363,12 +369,15 @@ impl Feeds {
         Some(start.max(serials.start)..gap.end.min(serials.end))
     }
 
-    /// Records that a broadcast has arrived completely.
-    pub(super) fn on_complete(&mut self, Position { feed, serial }: Position) {
-        if self.close(feed, serial..serial + 1).is_some()
+    /// Records that `count` broadcasts from a position on have arrived completely.
+    pub(super) fn on_complete(&mut self, Position { feed, serial }: Position, count: u16) {
+        let mut serials = serial..serial + u32::from(count);
+        while !serials.is_empty()
+            && let Some(closed) = self.close(feed, serials.clone())
             && let Some(state) = self.get_mut(feed)
         {
-            state.arrived_end = state.arrived_end.max(serial + 1);
+            state.arrived_end = state.arrived_end.max(closed.end);
+            serials.start = closed.end;
         }
     }
 
@@ -458,7 +467,7 @@ mod tests {
         let mut feeds = Feeds::default();
         assert_eq!(hear(&mut feeds, 10, 0, 20), 0);
         for serial in [8, 11, 15, 15] {
-            feeds.on_complete(Position { feed: 1, serial });
+            feeds.on_complete(Position { feed: 1, serial }, 1);
         }
         assert_eq!(Vec::from_iter(feeds.overdue(1, NOW)), [0..8, 9..11, 12..15, 16..20]);
         assert_eq!(feeds.first_needed(1), 10);
@@ -485,7 +494,7 @@ mod tests {
         feeds.note(1, 20, NOW);
         for position in [6, 4, 8].map(|serial| Position { feed: 1, serial }) {
             feeds.note_since_join(position);
-            feeds.on_complete(position);
+            feeds.on_complete(position, 1);
         }
         assert_eq!([4, 10, 20].map(|kept_from| hear(&mut feeds, 15, kept_from, 20)), [0, 3, 10]);
     }
@@ -495,7 +504,7 @@ mod tests {
         let mut feeds = Feeds::default();
         feeds.note(1, 6, NOW);
         feeds.note(2, 1, NOW);
-        feeds.on_complete(Position { feed: 1, serial: 3 });
+        feeds.on_complete(Position { feed: 1, serial: 3 }, 1);
         let awaited = [0, 2, 3, 6].map(|settled| {
             feeds.get_mut(1).unwrap().settled = settled;
             feeds.first_awaited(1)

@@ -21,8 +21,9 @@ use core::time::Duration;
 
 use super::anchors::RADIUS;
 use super::duties::{Duties, Duty, DutyId, Task};
-use super::fragment::{Fragment, message_room};
+use super::fragment::{DATAGRAM_OVERHEAD, Fragment, datagram_len_max, message_room, train_room};
 use super::layout::{Layout, Spans};
+use super::packer::{Grain, pack};
 use super::peers::Fitness;
 use super::transport::{Outcome, Transport};
 use super::zones::ZoneLoads;
@@ -209,15 +210,26 @@ impl Forwarder {
     /// path, which lets them share datagrams and system calls.
     fn take_turn(&mut self, len: usize) -> usize {
         self.turn_bytes += len;
-        // Each relay multiplies a run by its fanout, so runs are shorter in a larger cluster.
-        if self.turn_bytes
-            > self.transport.bbr().quantum() * FLAT_MAX / self.layout.len().max(FLAT_MAX)
-        {
+        if self.turn_bytes > self.shorten_run(self.transport.bbr().quantum()) {
             self.turn_bytes = len;
             self.turn = self.turn.wrapping_add(1);
             self.zone_of_turn = self.choose_zone(len);
         }
         self.turn as usize
+    }
+
+    /// Shortens a run of bytes that take the same path. Each relay multiplies a run by its fanout, so runs must be shorter in a
+    /// larger cluster.
+    fn shorten_run(&self, len: usize) -> usize {
+        len * FLAT_MAX / self.layout.len().max(FLAT_MAX)
+    }
+
+    /// Returns the maximum number of bytes in a new piece of this node, after a header of this length.
+    pub(super) fn own_piece_room(&self, cx: &Context, header: usize) -> usize {
+        let (datagram, train) =
+            (message_room(cx, header), self.shorten_run(train_room(cx, header)));
+        // A train of two or three segments saves little, and its datagrams are far from full.
+        if self.transport.has_fast_uplink() && train >= 4 * datagram { train } else { datagram }
     }
 
     fn choose_zone(&self, len: usize) -> Option<u8> {
@@ -229,16 +241,16 @@ impl Forwarder {
     // ── Planning ────────────────────────────────────────────────────────────────────────────────
 
     /// Divides a scope among relays. `len` is the size of the piece on the wire, which determines the fanout.
-    pub(super) fn plan(&mut self, scope: Scope, len: usize) -> Plan {
-        self.plan_without(scope, len, Some(self.my_key))
+    pub(super) fn plan(&mut self, cx: &Context, scope: Scope, len: usize) -> Plan {
+        self.plan_without(cx, scope, len, Some(self.my_key))
     }
 
     /// Plans the delivery of one of this node's own pieces to the whole cluster.
     ///
     /// Unlike [`plan`](Self::plan), this does not split a span at this node's key, because relays skip the origin
     /// anyway. Such a split would make the member with the next key a relay for every piece.
-    pub(super) fn plan_own(&mut self, len: usize) -> Plan {
-        self.plan_without(Scope::Cluster, len, None)
+    pub(super) fn plan_own(&mut self, cx: &Context, len: usize) -> Plan {
+        self.plan_without(cx, Scope::Cluster, len, None)
     }
 
     /// Plans one copy of an own piece for each region, if this node should send all of those copies itself.
@@ -255,7 +267,13 @@ impl Forwarder {
         Some(Plan { spans, may_detour: true, skips_me: false })
     }
 
-    fn plan_without(&mut self, scope: Scope, len: usize, my_key: Option<u32>) -> Plan {
+    fn plan_without(
+        &mut self,
+        cx: &Context,
+        scope: Scope,
+        len: usize,
+        my_key: Option<u32>,
+    ) -> Plan {
         let mut plan = Plan { may_detour: !matches!(scope, Scope::Detour(_)), ..Plan::default() };
         let span = match scope {
             Scope::Recipient => return plan,
@@ -274,6 +292,8 @@ impl Forwarder {
                 own
             }
         };
+        // A train takes the tree that its datagrams would have taken as separate pieces.
+        let len = len.min(datagram_len_max(cx) + DATAGRAM_OVERHEAD);
         let affordable = self.transport.capacity_in(FANOUT_TIME) / len;
         // An unusually slow member may pass its whole span to a single relay. If all members did that, the tree would
         // degenerate into a chain.
@@ -335,7 +355,9 @@ impl Forwarder {
         fragments: Vec<Fragment>,
     ) {
         self.duties.open(cx.now, id, fragments.iter().map(Fragment::wire_len).sum());
-        for fragment in fragments {
+        let grain =
+            self.transport.grain(cx, table, to, fragments.first().map_or(0, Fragment::overhead));
+        for fragment in pack(fragments, if grain.allows_bundles { grain.room } else { 0 }) {
             self.send(cx, table, to, Task::new(id, Arc::new(fragment), Scope::Recipient));
         }
         self.end_task(cx, id);
@@ -376,7 +398,7 @@ impl Forwarder {
                         self.send(cx, table, relay, Task { has_other_relays: true, ..task });
                     }
                     None => {
-                        let plan = self.plan_own(task.fragment.wire_len());
+                        let plan = self.plan_own(cx, task.fragment.wire_len());
                         self.dispatch_plan(cx, table, task.duty, &task.fragment, plan);
                     }
                 }
@@ -607,21 +629,31 @@ impl Forwarder {
         self.answering(cx, table, candidates.filter(|&member| Some(member) != failed))
     }
 
-    /// Queues a task for a member. Splits the piece if it exceeds this node's datagram size, which can happen if the
-    /// previous sender uses larger datagrams.
+    /// Queues a task for a member. Splits the piece if it is too long for the path to that member.
     fn send(&mut self, cx: &Context, table: &Table, to: MemberId, task: Task) {
         let task = Task { relay: Some(to), ..task };
-        let len = task.fragment.bytes.len();
-        let room = message_room(cx, task.fragment.overhead());
-        if len <= room {
+        // A bundle stays whole until its turn, by when the member may have said that it reads bundles.
+        let grain = Grain {
+            allows_bundles: true,
+            ..self.transport.grain(cx, table, to, task.fragment.overhead())
+        };
+        if grain.admits(&task.fragment) {
             self.duties.add_task(task.duty);
             return self.transport.send(cx.now, table, to, task);
         }
-        for start in (0..len).step_by(room) {
-            let fragment = Arc::new(task.fragment.slice(start..len.min(start + room)));
+        for part in grain.split(&task.fragment) {
             self.duties.add_task(task.duty);
-            self.transport.send(cx.now, table, to, Task { fragment, ..task.clone() });
+            self.transport.send(cx.now, table, to, Task { fragment: Arc::new(part), ..task });
         }
+    }
+
+    /// Returns the peer that gets the next datagram, and ensures that the path carries that peer's next piece.
+    pub(super) fn prepare_datagram(&mut self, cx: &Context, table: &Table) -> Option<MemberId> {
+        let to = self.transport.next_recipient(cx.now)?;
+        if let Some((duty, parts)) = self.transport.split_next(cx, table, to) {
+            (1..parts).for_each(|_| self.duties.add_task(duty));
+        }
+        Some(to)
     }
 
     // ── Finished copies ─────────────────────────────────────────────────────────────────────────
@@ -683,7 +715,12 @@ mod tests {
             }
             let position = Position { feed: 1, serial: 0 };
             let fragment = Fragment::whole(&Rumor::sample(Channel(1)), position, cx.now).unwrap();
-            let duty = DutyId::Own { class: crate::TrafficClass::Ordinary, serial: 0, offset: 0 };
+            let duty = DutyId::Own {
+                class: crate::TrafficClass::Ordinary,
+                serial: 0,
+                offset: 0,
+                count: 1,
+            };
             forwarder.duties.open(cx.now, duty, fragment.wire_len());
             let task = Task::new(duty, Arc::new(fragment), Scope::Span(span));
             forwarder.dispatch(&mut cx, &table, Task { failures, ..task });

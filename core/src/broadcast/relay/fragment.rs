@@ -1,16 +1,19 @@
-//! The in-memory form of a *piece*, which is a part of a broadcast that fits one datagram.
+//! The in-memory form of a *piece*, which is a part of one broadcast, or a *bundle* of several whole ones.
 //!
 //! A relay stores a received piece as a fragment until all copies that it forwards are acknowledged.
 
+use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use crate::broadcast::rumor::{Rumor, RumorId, RumorKey};
 use crate::context::Context;
 use crate::identity::{BootEpoch, Channel, NodeName};
 use crate::time::Instant;
+use crate::wire::bundle::{BundleEntry, SEGMENTS_MAX, Segment, TRAIN_LEN_MAX};
 use crate::wire::envelope::Data;
 use crate::wire::relay::{MissingRange, Piece, Position, SAFE_DATAGRAM, Scope, Ticket};
 
@@ -31,15 +34,24 @@ pub(super) fn message_room(cx: &Context, header: usize) -> usize {
     cx.datagram_room(header + cx.params.packet_size_max() - datagram_len_max(cx)).max(1)
 }
 
+/// Returns the bytes that fit a train after a header of `header` bytes, or those that fit a datagram if they are more.
+pub(super) fn train_room(cx: &Context, header: usize) -> usize {
+    let len = TRAIN_LEN_MAX.min(usize::from(SEGMENTS_MAX) * message_room(cx, Segment::OVERHEAD));
+    len.saturating_sub(header).max(message_room(cx, header))
+}
+
+/// The key of each broadcast in a piece.
+pub(super) type Keys = SmallVec<[RumorKey; 1]>;
+
 /// The owned form of a [`Piece`], without the fields that differ between its copies.
 #[derive(Clone, Debug)]
 pub(super) struct Fragment {
-    pub(super) key: RumorKey,
+    pub(super) keys: Keys,
     pub(super) origin: NodeName,
     epoch: BootEpoch,
-    sequence: u64,
-    channel: Channel,
-    position: Position,
+    pub(super) sequence: u64,
+    pub(super) channel: Channel,
+    pub(super) position: Position,
     pub(super) unsettled: u16,
     pub(super) offset: u32,
     pub(super) total: u32,
@@ -60,12 +72,12 @@ impl Fragment {
     pub(super) fn received(
         now: Instant,
         piece: &Piece<'_>,
-        key: RumorKey,
+        keys: &[RumorKey],
         origin: NodeName,
     ) -> Self {
         let Piece { position, unsettled, offset, total, data, .. } = *piece;
         Self {
-            key,
+            keys: Keys::from_slice(keys),
             origin,
             epoch: data.epoch,
             sequence: data.sequence,
@@ -89,7 +101,7 @@ impl Fragment {
     pub(super) fn whole(rumor: &Rumor, position: Position, started_at: Instant) -> Option<Self> {
         let RumorId::Numbered { origin, epoch, sequence } = &rumor.id else { return None };
         Some(Self {
-            key: rumor.key,
+            keys: [rumor.key].into(),
             origin: origin.clone(),
             epoch: *epoch,
             sequence: *sequence,
@@ -107,7 +119,50 @@ impl Fragment {
         })
     }
 
-    /// Returns a part of this fragment. The range is relative to the fragment's bytes, and must lie within them.
+    /// Number of broadcasts in the piece.
+    pub(super) fn count(&self) -> u16 {
+        u16::try_from(self.keys.len()).unwrap_or(u16::MAX)
+    }
+
+    pub(super) fn is_whole(&self) -> bool {
+        self.bytes.len() == self.total as usize
+    }
+
+    pub(super) fn set_whole(&mut self, bytes: Bytes) {
+        self.total = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
+        self.bytes = bytes;
+    }
+
+    /// Returns whether `next` is the whole next broadcast of the same feed, and can share this fragment's header.
+    pub(super) fn is_followed_by(&self, next: &Self) -> bool {
+        next.is_whole()
+            && next.position.serial == self.position.serial + u32::from(self.count())
+            // The age decides whether a broadcast is a replay, so broadcasts of different ages must stay apart.
+            && (next.started_at, next.epoch, &next.origin) == (self.started_at, self.epoch, &self.origin)
+    }
+
+    /// Returns one fragment for each broadcast in this fragment.
+    pub(super) fn unbundle(&self) -> Vec<Self> {
+        if self.count() == 1 {
+            return alloc::vec![self.clone()];
+        }
+        let entries = BundleEntry::read_all(&self.bytes).zip(&self.keys).zip(0_u16..);
+        let singles = entries.map(|((entry, &key), index)| Self {
+            keys: [key].into(),
+            origin: self.origin.clone(),
+            sequence: self.sequence + u64::from(entry.sequence_offset),
+            channel: entry.channel,
+            position: Position { serial: self.position.serial + u32::from(index), ..self.position },
+            unsettled: self.unsettled.saturating_add(index),
+            total: u32::try_from(entry.payload.len()).unwrap_or(u32::MAX),
+            bytes: self.bytes.slice_ref(entry.payload),
+            ..*self
+        });
+        singles.collect()
+    }
+
+    /// Returns a part of this fragment, which must not be a bundle.
+    /// The range is relative to the fragment's bytes, and must lie within them.
     pub(super) fn slice(&self, range: Range<usize>) -> Self {
         let offset = self.offset + u32::try_from(range.start).unwrap_or_default();
         Self { offset, bytes: self.bytes.slice(range), ..self.clone() }
@@ -157,6 +212,6 @@ impl Fragment {
             payload: &self.bytes,
         };
         let Self { position, unsettled, offset, total, .. } = *self;
-        Piece { ticket, scope, position, unsettled, offset, total, data }
+        Piece { ticket, scope, position, count: self.count(), unsettled, offset, total, data }
     }
 }

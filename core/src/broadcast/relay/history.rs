@@ -67,7 +67,18 @@ impl History {
     }
 
     fn starting_at(&self, serial: u32) -> impl ExactSizeIterator<Item = &SentRumor> {
-        self.rumors.range(self.rumors.partition_point(|sent| sent.serial < serial)..)
+        // Unless broadcasts were dropped, the serial gives the index. This runs several times for each new broadcast.
+        let guess =
+            self.rumors.front().map_or(0, |first| serial.saturating_sub(first.serial)) as usize;
+        let is_right =
+            guess == 0 || self.rumors.get(guess).is_some_and(|sent| sent.serial == serial);
+        self.rumors.range(
+            if is_right {
+                guess
+            } else {
+                self.rumors.partition_point(|sent| sent.serial < serial)
+            }..,
+        )
     }
 
     /// Returns the bytes of the feed that precede the first kept broadcast from `serial` on.
@@ -94,10 +105,13 @@ impl History {
     }
 
     /// Returns the kept broadcasts among `serials`, each with its serial and the time at which it was sent.
-    pub(super) fn find(&self, serials: Range<u32>) -> impl Iterator<Item = (u32, &Rumor, Instant)> {
+    pub(super) fn find(
+        &self,
+        serials: Range<u32>,
+    ) -> impl Iterator<Item = (u32, &Arc<Rumor>, Instant)> {
         let found =
             self.starting_at(serials.start).take_while(move |sent| sent.serial < serials.end);
-        found.map(|sent| (sent.serial, &*sent.rumor, sent.sent_at))
+        found.map(|sent| (sent.serial, &sent.rumor, sent.sent_at))
     }
 
     /// Returns the serial of the kept broadcast with this sequence number.

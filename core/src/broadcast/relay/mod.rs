@@ -11,6 +11,7 @@
 //! # Terms
 //!
 //! - A *duty* is this node's obligation to deliver one piece to one scope.
+//! - A *bundle* is a piece that several short broadcasts share. A *train* is a piece that spans several datagrams.
 //! - A *ticket* is the number by which an ack refers to a copy.
 //! - A *feed* is a sequence of broadcasts from one boot of one origin. A *serial* is a broadcast's number in its
 //!   feed. Feed and serial together are the broadcast's *position*.
@@ -37,6 +38,8 @@
 //! | `bbr`, `lines` | congestion control for one bottleneck, and the controllers for other regions |
 //! | `uplink` | the estimate of the uplink by which the fanout is chosen |
 //! | `fragment` | a piece in memory |
+//! | `packer`, `bundle` | short broadcasts that share a piece: on their way, and once they have arrived |
+//! | `trains` | pieces that span several datagrams |
 //! | `controls`, `compose` | queued acks and requests, and the writing of datagrams |
 //! | `reassembly`, `sequencer` | incomplete payloads, and the order of delivery |
 //! | `feeds`, `repair`, `wants` | the detection of missed broadcasts, requests for them, and their priorities |
@@ -50,6 +53,7 @@ mod arrivals;
 mod audience;
 mod backlog;
 mod bbr;
+mod bundle;
 mod compose;
 mod controls;
 mod copies;
@@ -64,6 +68,7 @@ mod layout;
 mod lines;
 mod origin;
 mod own_feeds;
+mod packer;
 mod peers;
 mod reassembly;
 mod regions;
@@ -72,6 +77,7 @@ mod roll_call;
 mod sequencer;
 mod status;
 mod supply;
+mod trains;
 mod transport;
 mod uplink;
 mod wants;
@@ -99,6 +105,8 @@ use crate::wire::control::Entries;
 use crate::wire::relay::{AckEntry, Piece, RelayControl, Ticket};
 use crate::wire::tags::Place;
 use archive::Archive;
+pub(super) use bundle::Bundle;
+use compose::TrainSender;
 use controls::Controls;
 use duties::DutyId;
 use feeds::Feeds;
@@ -106,6 +114,7 @@ use forwarder::Forwarder;
 use origin::DrainCounts;
 use own_feeds::OwnFeeds;
 use repair::Requests;
+use trains::IncomingTrains;
 
 use reassembly::Reassembly;
 use regions::Regions;
@@ -165,6 +174,8 @@ pub(super) struct RelayRoute {
     own: OwnFeeds,
     forwarder: Forwarder,
     controls: Controls,
+    train_sender: TrainSender,
+    incoming_trains: IncomingTrains,
     reassembly: Reassembly,
     sequencer: Sequencer,
     feeds: Feeds,
@@ -207,6 +218,8 @@ impl RelayRoute {
             own: OwnFeeds::new(rng.next_u64(), bytes_max / PAYLOAD_SHARE),
             forwarder: Forwarder::new(rng.next_u32(), u16::from_be_bytes(rng.bytes())),
             controls: Controls::default(),
+            train_sender: TrainSender::default(),
+            incoming_trains: IncomingTrains::default(),
             reassembly: Reassembly::default(),
             sequencer: Sequencer::default(),
             feeds: Feeds::default(),
@@ -325,6 +338,7 @@ impl RelayRoute {
         let Some((sender, ack)) = last else { return };
         transport.peers.on_answer(cx.now, sender);
         transport.peers.note_busy(cx.now, sender, is_busy);
+        transport.peers.note_reads_bundles(cx.now, sender, ack.reads_bundles);
         if ack.is_catching_up {
             transport.peers.mark_slow(cx.now, sender);
         }
@@ -339,9 +353,9 @@ impl RelayRoute {
         let mut has_own = PerClass::<bool>::default();
         while let Some((id, duty)) = self.forwarder.pop_finished() {
             match id {
-                DutyId::Own { class, serial, .. } => {
+                DutyId::Own { class, serial, count, .. } => {
                     has_own[class] = true;
-                    self.on_own_piece_done(cx.now, class, serial, &duty);
+                    self.on_own_piece_done(cx.now, class, serial..serial + u32::from(count), &duty);
                 }
                 DutyId::Parent { ticket: number, addr } => {
                     self.acknowledge(cx.now, addr, Ticket { number, attempt: 0 }, &duty, true);
@@ -401,6 +415,7 @@ impl RelayRoute {
             self.ping(cx.now, table, peer);
         }
         self.follow_up(cx, table);
+        self.incoming_trains.expire(cx.now);
         self.release_overdue(cx.now);
         self.repair(cx, table);
         self.sweep_witnessed(cx, table);
@@ -420,6 +435,10 @@ impl RelayRoute {
     /// Emits the event for the next broadcast that is ready for delivery.
     pub(super) fn report_next(&mut self, cx: &mut Context) {
         self.sequencer.report_next(cx);
+    }
+
+    pub(super) const fn rumors_ready(&self) -> usize {
+        self.sequencer.ready()
     }
 
     /// Returns the newest broadcasts that were archived since the last call, up to a total of `bytes_max`.

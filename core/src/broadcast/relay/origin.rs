@@ -11,6 +11,7 @@
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::ops::Range;
 use core::time::Duration;
 
 use super::audience::DueHeartbeat;
@@ -18,7 +19,7 @@ use super::backlog::OwnPiece;
 use super::duties::{Duty, DutyId};
 use super::feed_times::ActivePeriod;
 use super::peers::Fitness;
-use super::{COPIES_MAX, PAYLOAD_SHARE, RUMOR_OVERHEAD, RelayRoute, Via, sequence_of};
+use super::{Bundle, COPIES_MAX, PAYLOAD_SHARE, RUMOR_OVERHEAD, RelayRoute, Via, sequence_of};
 use crate::broadcast::DrainStatus;
 use crate::broadcast::rumor::{Rumor, RumorId, RumorKey};
 use crate::context::Context;
@@ -29,12 +30,17 @@ use crate::membership::member::MemberId;
 use crate::membership::table::Table;
 use crate::time::Instant;
 use crate::traffic::TrafficClass;
-use crate::wire::relay::{FeedStatus, Heartbeat, Position, Progress};
+use crate::wire::relay::{FeedStatus, Heartbeat, Progress};
 
 /// Maximum queueing delay at which this node still sends pieces of its own broadcasts.
 ///
 /// Relaying has priority. When the uplink is full, local writers wait, and pieces that are already under way do not.
 const OWN_QUEUE_MAX: Duration = Duration::from_millis(20);
+
+/// Bytes in flight from which new broadcasts stay in the backlog until the runtime polls, so that they can share a piece. No
+/// datagram leaves before that poll anyway. Unless the uplink is fast, a shorter burst keeps its small pieces, because those
+/// get shallower trees.
+const BUNDLING_FLIGHT_MIN: usize = 2 << 10;
 
 /// Time for which this node must be cut off before its writers stop waiting for a long backlog. An overloaded link also
 /// silences all members for a moment, and a writer must not take that moment to add megabytes to the overload.
@@ -74,8 +80,15 @@ impl RelayRoute {
         let class = cx.class_of(rumor.channel);
         let chosen = self.own.choose(cx.now, class);
         self.reconcile_audience(cx, table, chosen);
+        let has_topic = rumor.topic.is_some();
         cx.stats.rumors_dropped += u64::from(!self.own.push(chosen, class, rumor, self.bytes_max));
-        self.send_own_pieces(cx, table);
+        let backlog = &self.own[chosen].backlog;
+        let is_burst = backlog.in_flight() >= BUNDLING_FLIGHT_MIN
+            || self.forwarder.transport.has_fast_uplink();
+        // A broadcast with a topic could be replaced while it waits, and its successor must search the whole backlog.
+        if has_topic || !is_burst || backlog.is_long(class) {
+            self.send_own_pieces(cx, table);
+        }
     }
 
     pub(super) fn reconcile_audience(&mut self, cx: &Context, table: &Table, class: TrafficClass) {
@@ -111,6 +124,10 @@ impl RelayRoute {
 
     /// Sends pieces from the feeds, which take turns, for as long as any of them may send.
     pub(super) fn send_own_pieces(&mut self, cx: &mut Context, table: &Table) {
+        // A runtime polls once for each event, and most members have nothing to send then.
+        if self.own.iter().all(|feed| feed.backlog.bytes() == 0 && feed.withheld.is_empty()) {
+            return;
+        }
         while let Some(class) = self.find_sendable(cx, table) {
             self.own.last_served = class;
             if let Some(piece) = self.take_own_piece(cx, class) {
@@ -126,7 +143,8 @@ impl RelayRoute {
             return self.own[class].withheld.pop_front();
         }
         let feed = &mut self.own[class];
-        let piece = feed.backlog.pop_piece(cx)?;
+        let piece =
+            feed.backlog.pop_piece(cx.now, |header| self.forwarder.own_piece_room(cx, header))?;
         for (rumor, serial) in piece.completes.iter().zip(piece.position.serial..) {
             if self.member_since.is_some() {
                 ActivePeriod::extend(&mut feed.period, serial, rumor.received_at);
@@ -150,13 +168,20 @@ impl RelayRoute {
         class: TrafficClass,
         piece: OwnPiece,
     ) {
-        let OwnPiece { mut fragment, position: Position { feed, serial }, completes, .. } = piece;
+        let OwnPiece { mut fragment, position, completes, .. } = piece;
+        let (serial, count) = (position.serial, fragment.count());
         fragment.is_urgent =
             fragment.offset == 0 && !completes.is_empty() && self.own.is_light(class);
         fragment.unsettled = u16::try_from(serial - self.own[class].settled).unwrap_or(u16::MAX);
-        let id = DutyId::Own { class, serial, offset: fragment.offset };
+        let id = DutyId::Own { class, serial, offset: fragment.offset, count };
+        if let Some(mut head) = completes.into_iter().next() {
+            if count > 1 {
+                head = Arc::new(Rumor { payload: fragment.bytes.clone(), ..Rumor::clone(&head) });
+            }
+            self.archive.insert(position, Bundle { head, count }, cx.now, self.bytes_max);
+        }
         let (len, total) = (fragment.wire_len(), fragment.total as usize);
-        let plan = self.forwarder.plan_own(len);
+        let plan = self.forwarder.plan_own(cx, len);
         let capacity_in = |time| self.forwarder.transport.capacity_in(time);
         // Sending directly to all regions saves a hop, but costs the origin several copies. If the origin has no
         // budget for them, it delegates the piece to one nearby member.
@@ -169,9 +194,6 @@ impl RelayRoute {
             self.forwarder.serve(cx, table, id, fragment, plan);
         } else {
             self.forwarder.delegate(cx, table, id, fragment);
-        }
-        for (rumor, serial) in completes.into_iter().zip(serial..) {
-            self.archive.insert(Position { feed, serial }, rumor, cx.now, self.bytes_max);
         }
     }
 
@@ -189,19 +211,19 @@ impl RelayRoute {
         &mut self,
         now: Instant,
         class: TrafficClass,
-        serial: u32,
+        serials: Range<u32>,
         duty: &Duty,
     ) {
         self.own[class].backlog.on_done(now, duty);
         for member in duty.skipped.iter().flat_map(|&key| self.forwarder.layout().with_key(key)) {
-            self.own[class].audience.on_skipped(now, member, serial..serial + 1);
+            self.own[class].audience.on_skipped(now, member, serials.clone());
         }
         if !duty.has_ack && !self.own[class].audience.is_empty() {
-            self.own[class].history.mark_undelivered(serial);
+            serials.clone().for_each(|serial| self.own[class].history.mark_undelivered(serial));
         }
         if !duty.skipped.is_empty() && !duty.has_ack && self.forwarder.transport.peers.has_silent()
         {
-            debug!(serial, "no member has acknowledged a piece, so further pieces wait");
+            debug!(?serials, "no member has acknowledged a piece, so further pieces wait");
             self.unanswered_at = Some(now);
         }
     }

@@ -113,7 +113,7 @@ impl OwnFeed {
         let recent = self.history.first_since(now.before(HOLD_MAX)).unwrap_or(u32::MAX);
         let sent =
             self.history.find(recent.min(self.first_unsent()).max(self.settled)..u32::MAX).next();
-        let oldest = sent.map(|(_, rumor, _)| rumor).or_else(|| self.backlog.oldest());
+        let oldest = sent.map(|(_, rumor, _)| &**rumor).or_else(|| self.backlog.oldest());
         oldest.is_some_and(|rumor| sequence_of(&rumor.id) <= sequence)
     }
 

@@ -140,6 +140,7 @@ mod tests {
         let payload = &TEXT[range.start as usize..range.end as usize];
         let (channel, epoch) = (Channel(1), BootEpoch(1));
         Piece {
+            count: 1,
             ticket: Ticket { number: 0, attempt: 0 },
             scope: Scope::Recipient,
             position: Position { feed: 1, serial },

@@ -5,25 +5,27 @@
 //! the earlier one arrives. It stops waiting after one second, or when the earlier broadcast is known to be lost.
 
 use alloc::collections::{BTreeMap, VecDeque};
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use super::rumor_cost;
-use crate::broadcast::rumor::Rumor;
+use bytes::Bytes;
+
+use super::bundle::Bundle;
 use crate::context::Context;
 use crate::event::EventKind;
 use crate::time::Instant;
+use crate::wire::Reader;
+use crate::wire::bundle::BundleEntry;
 use crate::wire::relay::Position;
 
 /// Maximum time for which a broadcast waits for earlier ones.
 pub(super) const HOLD_MAX: Duration = Duration::from_secs(1);
 
-/// A complete broadcast, with the address from which its last piece came.
+/// Complete broadcasts, with the address from which their last piece came.
 #[derive(Debug)]
 struct Receipt {
-    rumor: Arc<Rumor>,
+    bundle: Bundle,
     from: SocketAddr,
 }
 
@@ -34,6 +36,10 @@ pub(super) struct Sequencer {
     /// Broadcasts that are ready for delivery. They move to the event queue one at a time, because thousands may become
     /// ready at once, and a full event queue drops its oldest entries.
     released: VecDeque<Receipt>,
+    /// Number of the released broadcasts.
+    ready: usize,
+    /// Bytes of the first released bundle whose broadcasts have been delivered.
+    delivered_bytes: usize,
     bytes: usize,
 }
 
@@ -46,24 +52,36 @@ impl Sequencer {
         &mut self,
         cx: &mut Context,
         position: Position,
-        (rumor, from): (Arc<Rumor>, SocketAddr),
+        (bundle, from): (Bundle, SocketAddr),
         awaited: Option<u32>,
         bytes_max: usize,
     ) {
-        self.bytes += rumor_cost(&rumor);
-        let receipt = Receipt { rumor, from };
+        self.bytes += bundle.cost();
+        let receipt = Receipt { bundle, from };
         if awaited.is_none() && self.held.is_empty() {
-            self.released.push_back(receipt);
+            self.make_ready(Some(receipt));
         } else {
-            self.released.extend(self.held.insert(position, receipt));
+            let displaced = self.held.insert(position, receipt);
+            self.make_ready(displaced);
             self.release(position.feed, awaited);
         }
         while self.bytes > bytes_max {
             if self.released.is_empty() {
-                self.released.extend(self.held.pop_first().map(|(_, receipt)| receipt));
+                let first = self.held.pop_first().map(|(_, receipt)| receipt);
+                self.make_ready(first);
             }
             self.report_next(cx);
         }
+    }
+
+    fn make_ready(&mut self, receipt: Option<Receipt>) {
+        self.ready += receipt.as_ref().map_or(0, |receipt| receipt.bundle.count.into());
+        self.released.extend(receipt);
+    }
+
+    /// Number of broadcasts that wait only for the application.
+    pub(super) const fn ready(&self) -> usize {
+        self.ready
     }
 
     pub(super) fn is_holding(&self) -> bool {
@@ -75,41 +93,61 @@ impl Sequencer {
         let range =
             Position { feed, serial: 0 }..Position { feed, serial: awaited.unwrap_or(u32::MAX) };
         while let Some((&position, _)) = self.held.range(range.clone()).next() {
-            self.released.extend(self.held.remove(&position));
+            let receipt = self.held.remove(&position);
+            self.make_ready(receipt);
         }
     }
 
     /// Returns the broadcasts that have waited for `HOLD_MAX`.
     pub(super) fn overdue(&self, now: Instant) -> Vec<Position> {
-        let overdue =
-            self.held.iter().filter(|(_, receipt)| now >= receipt.rumor.received_at + HOLD_MAX);
+        let overdue = self
+            .held
+            .iter()
+            .filter(|(_, receipt)| now >= receipt.bundle.head.received_at + HOLD_MAX);
         overdue.map(|(&position, _)| position).collect()
     }
 
     /// Emits the event for the next released broadcast.
     pub(super) fn report_next(&mut self, cx: &mut Context) {
-        let Some(Receipt { rumor, from }) = self.released.pop_front() else { return };
-        self.bytes -= rumor_cost(&rumor);
-        cx.stats.rumors_received += 1;
-        cx.emit(EventKind::Rumor {
-            id: rumor.id.clone(),
-            channel: rumor.channel,
-            hop: Some(rumor.hop),
-            from,
-            payload: rumor.payload.clone(),
+        let Some(Receipt { bundle, from }) = self.released.front() else { return };
+        let head = &bundle.head;
+        let mut entries = Reader::new(if bundle.count == 1 {
+            &[]
+        } else {
+            &head.payload[self.delivered_bytes..]
         });
+        let (id, channel, payload) = match BundleEntry::read(&mut entries) {
+            // The payload is copied, because an application that kept a slice would keep the whole bundle in memory.
+            Ok(entry) => {
+                (bundle.id_of(&entry), entry.channel, Bytes::copy_from_slice(entry.payload))
+            }
+            Err(_) => (head.id.clone(), head.channel, head.payload.clone()),
+        };
+        cx.stats.rumors_received += 1;
+        cx.emit(EventKind::Rumor { id, channel, hop: Some(head.hop), from: *from, payload });
+        self.ready -= 1;
+        self.delivered_bytes = head.payload.len() - entries.len();
+        if entries.is_empty() {
+            self.delivered_bytes = 0;
+            self.bytes -= bundle.cost();
+            self.released.pop_front();
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use alloc::sync::Arc;
+
+    use super::super::rumor_cost;
     use super::*;
+    use crate::broadcast::rumor::Rumor;
     use crate::identity::Channel;
 
     /// Adds the broadcast with a serial while serial 0 is awaited. The broadcast's channel is its serial.
     fn push(sequencer: &mut Sequencer, cx: &mut Context, serial: u16, bytes_max: usize) {
         let rumor = Rumor { received_at: cx.now, ..Rumor::sample(Channel(serial)) };
-        let receipt = (Arc::new(rumor), SocketAddr::from(([10, 0, 0, 1], 1)));
+        let receipt = (Arc::new(rumor).into(), SocketAddr::from(([10, 0, 0, 1], 1)));
         sequencer.push(
             cx,
             Position { feed: 1, serial: serial.into() },

@@ -3,6 +3,7 @@
 //! An answer consists of ordinary pieces, under the same congestion control as all others. When they have been
 //! acknowledged, an empty offer tells the requester that the answer is complete, and that it may ask for more.
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
@@ -126,7 +127,9 @@ impl RelayRoute {
             let own = own_feed
                 .map(|(it, available)| it.history.find(first.max(available)..end.min(it.settled)));
             let cached = own_feed.is_none().then(|| self.archive.find(feed, first..end));
-            own.into_iter().flatten().chain(cached.into_iter().flatten()).map(move |it| (it, range))
+            let own =
+                own.into_iter().flatten().map(|(serial, it, at)| (serial, Arc::clone(it), at));
+            own.chain(cached.into_iter().flatten()).map(move |it| (it, range))
         });
         let mut fragments = Vec::new();
         for ((serial, rumor, sent_at), range) in
@@ -135,7 +138,7 @@ impl RelayRoute {
             if budget == 0 {
                 break;
             }
-            let whole = Fragment::whole(rumor, Position { feed, serial }, sent_at);
+            let whole = Fragment::whole(&rumor, Position { feed, serial }, sent_at);
             let Some(fragment) = whole.and_then(|whole| whole.answer(range, budget)) else {
                 continue;
             };
@@ -193,7 +196,6 @@ impl RelayRoute {
 
 #[cfg(test)]
 mod tests {
-    use alloc::sync::Arc;
     use core::time::Duration;
 
     use super::*;
@@ -207,7 +209,7 @@ mod tests {
         let mut route = RelayRoute::new([1; 32], &cx.params);
         for (feed, serial) in (1..=2).flat_map(|feed| (0..=10).map(move |serial| (feed, serial))) {
             let rumor = Arc::new(Rumor::sample(Channel(1)));
-            route.archive.insert(Position { feed, serial }, rumor, cx.now, usize::MAX);
+            route.archive.insert(Position { feed, serial }, rumor.into(), cx.now, usize::MAX);
         }
         let range =
             |serial, count| MissingRange { serial, count, first_byte: 0, end_byte: u32::MAX };

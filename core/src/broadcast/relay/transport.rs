@@ -1,6 +1,6 @@
 //! Reliable, rate-limited delivery of broadcast data over one hop of the relay route.
 //!
-//! The unit of delivery is a *copy*: one datagram-sized piece of a broadcast, addressed to one peer. Acks refer to a
+//! The unit of delivery is a *copy*: one piece of a broadcast, addressed to one peer. Acks refer to a
 //! copy by a number, its *ticket*. A copy may carry a *scope*, which is a set of members to which the peer must forward
 //! it.
 //!
@@ -16,21 +16,25 @@
 //! copy as an [`Outcome`], and the [forwarder](super::forwarder) decides what becomes of a failed one.
 
 use alloc::collections::{BTreeSet, VecDeque};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::bbr::{Bbr, Departure, bytes_at, time_for};
 use super::copies::{Copies, CopyState, OutgoingCopy, SentDatagram};
 use super::duties::{DutyId, Task};
-use super::fragment::DATAGRAM_OVERHEAD;
+use super::fragment::{DATAGRAM_OVERHEAD, message_room, train_room};
 use super::lanes::{Lane, Lanes, LineId, Passage};
 use super::lines::Lines;
+use super::packer::Grain;
 use super::peers::{AckSample, Fitness, Peers, WindowUse};
 use super::uplink::Uplink;
+use crate::context::Context;
 use crate::log::debug;
 use crate::membership::member::MemberId;
 use crate::membership::table::Table;
 use crate::time::Instant;
+use crate::wire::bundle::TRAIN_LEN_MAX;
 use crate::wire::relay::{PieceAck, SAFE_DATAGRAM, Scope, Ticket};
 
 /// Bytes that the kernel charges to a receive buffer for each datagram, in addition to its length.
@@ -54,6 +58,16 @@ const GAUGING_BYTES: usize = 16 << 10;
 /// Maximum bytes for delegates that may wait for a line outside the origin's window. Without a limit, nothing would make a
 /// writer wait while all of its delegates are behind that line.
 const EXEMPT_FOR_DELEGATES_MAX: usize = 256 << 10;
+
+/// The capacity in bytes per second from which a path carries [trains](super::trains): a little above 100 Mbit/s. The longest
+/// train then holds up other datagrams for 2 ms.
+const TRAIN_CAPACITY_MIN: u64 = 16_000_000;
+
+/// The delivery rate that trains need even if short bursts pass at that capacity, as they do through a token bucket.
+const TRAIN_RATE_MIN: u64 = 3_000_000;
+
+/// Number of datagrams that must be acknowledged after a loss before trains resume. One lost segment wastes a whole train.
+const TRAIN_PAUSE_DATAGRAMS: u16 = 1_024;
 
 /// The result of sending a copy.
 #[derive(Debug)]
@@ -92,6 +106,8 @@ pub(super) struct Transport {
     bbr: Bbr,
     pub(super) lines: Lines,
     uplink: Uplink,
+    /// Number of datagrams that have yet to be acknowledged before trains resume.
+    train_pause: u16,
 }
 
 impl Transport {
@@ -107,6 +123,7 @@ impl Transport {
             bbr: Bbr::new(),
             lines: Lines::default(),
             uplink: Uplink::default(),
+            train_pause: 0,
         }
     }
 
@@ -188,6 +205,31 @@ impl Transport {
         self.peers.window(member).saturating_mul(4).saturating_sub(queued).max(8 * SAFE_DATAGRAM)
     }
 
+    /// Returns whether this node's uplink is so fast and so reliable that pieces may span several datagrams.
+    pub(super) fn has_fast_uplink(&self) -> bool {
+        // Busy processors keep the delivery rate far below the capacity, and that is when trains help most.
+        let rate = self.bbr.bandwidth();
+        self.train_pause == 0
+            && rate >= TRAIN_RATE_MIN
+            && rate.max(self.uplink.estimate().unwrap_or(0)) >= TRAIN_CAPACITY_MIN
+    }
+
+    /// Returns the pieces that the path to a peer carries now, if their header has this length.
+    pub(super) fn grain(&self, cx: &Context, table: &Table, to: MemberId, header: usize) -> Grain {
+        let allows_bundles = self.peers.reads_bundles(to);
+        let is_fast = allows_bundles
+            && self.has_fast_uplink()
+            && self.peers.window(to) >= 2 * TRAIN_LEN_MAX
+            && self
+                .lines
+                .bbr(self.lines.find(table, to))
+                .is_none_or(|line| line.bandwidth() >= TRAIN_CAPACITY_MIN);
+        Grain {
+            room: if is_fast { train_room(cx, header) } else { message_room(cx, header) },
+            allows_bundles,
+        }
+    }
+
     pub(super) fn deadline(&self) -> Option<Instant> {
         let timer = self.timers.first().map(|&(at, _)| at);
         let on_line = self.lanes.turns().filter_map(|(line, _)| self.lines.ready_at(line)).min();
@@ -207,8 +249,7 @@ impl Transport {
         if let Some(line) = line {
             self.lines.note_origin(table, line, &task.fragment.origin);
         }
-        let number = self.next_ticket;
-        self.next_ticket = number.wrapping_add(1);
+        let number = self.take_ticket();
         self.enqueue(OutgoingCopy {
             ticket: Ticket { number, attempt: u8::MAX },
             task,
@@ -225,14 +266,53 @@ impl Transport {
         });
     }
 
+    const fn take_ticket(&mut self) -> u32 {
+        let number = self.next_ticket;
+        self.next_ticket = number.wrapping_add(1);
+        number
+    }
+
+    /// Splits the next copy for a peer if the path does not carry its piece. Returns the copy's duty and the number of parts.
+    ///
+    /// This happens as late as possible, because the first ack of a peer allows bundles, and any loss forbids trains.
+    pub(super) fn split_next(
+        &mut self,
+        cx: &Context,
+        table: &Table,
+        to: MemberId,
+    ) -> Option<(DutyId, usize)> {
+        let lane = self.lanes.entry(to);
+        let queue = if lane.pushes.is_empty() { &lane.answers } else { &lane.pushes };
+        let mut queued = queue.iter().filter_map(|&number| self.copies.get(number));
+        let next = queued.find(|it| it.state == CopyState::Queued).filter(|it| !it.is_poll())?;
+        let grain = self.grain(cx, table, to, next.task.fragment.overhead());
+        if grain.admits(&next.task.fragment) {
+            return None;
+        }
+        let copy = self.take(next.ticket.number)?;
+        let parts = grain.split(&copy.task.fragment);
+        let count = parts.len();
+        for part in parts.into_iter().rev() {
+            let ticket = Ticket { number: self.take_ticket(), ..copy.ticket };
+            let task = Task { fragment: Arc::new(part), ..copy.task };
+            self.enqueue_at(OutgoingCopy { ticket, task, delegations: 0, ..copy }, true);
+        }
+        Some((copy.task.duty, count))
+    }
+
     /// Puts a copy into its lane. A copy that is urgent or has been sent before goes first.
     fn enqueue(&mut self, copy: OutgoingCopy) {
+        let goes_first = copy.sent_at[0].is_some() || copy.task.fragment.is_urgent;
+        self.enqueue_at(copy, goes_first);
+    }
+
+    fn enqueue_at(&mut self, copy: OutgoingCopy, goes_first: bool) {
         let to = copy.to;
         let lane = self.lanes.entry(to);
         lane.queued_bytes += copy.queued_bytes();
         let queue =
             if copy.task.fragment.is_requested { &mut lane.answers } else { &mut lane.pushes };
-        if copy.sent_at[0].is_some() || copy.task.fragment.is_urgent {
+        if goes_first {
             queue.push_front(copy.ticket.number);
         } else {
             queue.push_back(copy.ticket.number);
@@ -264,12 +344,13 @@ impl Transport {
     /// Fills one datagram by passing the peer's queued copies to `write`. Pushes and answers are not mixed.
     ///
     /// `write` must return the number of bytes written, or `None` if the datagram is full. A copy that does not fit an
-    /// empty datagram fails.
+    /// empty datagram fails. More than `datagram_len` bytes are a train.
     pub(super) fn fill(
         &mut self,
         now: Instant,
         table: &Table,
         to: MemberId,
+        datagram_len: usize,
         mut write: impl FnMut(Transmission<'_>) -> Option<usize>,
     ) {
         let is_congested =
@@ -303,14 +384,21 @@ impl Transport {
         }
         match first {
             Some(number) if len == 0 => self.fail(number),
-            Some(number) => self.on_sent(now, table, number, len + DATAGRAM_OVERHEAD),
+            Some(number) => self.on_sent(now, table, number, len + DATAGRAM_OVERHEAD, datagram_len),
             None => {}
         }
         self.update_lane(to);
     }
 
     /// Accounts for a datagram that begins with the copy `number`.
-    fn on_sent(&mut self, now: Instant, table: &Table, number: u32, len: usize) {
+    fn on_sent(
+        &mut self,
+        now: Instant,
+        table: &Table,
+        number: u32,
+        len: usize,
+        datagram_len: usize,
+    ) {
         let Some(copy) = self.copies.get_mut(number) else { return };
         let lane = self.lanes.entry(copy.to);
         let (to, line) = (copy.to, lane.line());
@@ -319,7 +407,7 @@ impl Transport {
         let on_line = line.zip(self.lines.bbr_mut(line).map(|bbr| bbr.on_sent(now, base_rtt, len)));
         let burst = self.uplink.on_sent(now, len);
         lane.datagrams += 1;
-        let charge = len + DATAGRAM_CHARGE;
+        let charge = len + DATAGRAM_CHARGE * (len / datagram_len).max(1);
         let is_repeat = copy.timeouts > 0;
         let window_use =
             WindowUse { charge, ahead: lane.in_flight, number: lane.datagrams, is_repeat };
@@ -396,6 +484,7 @@ impl Transport {
         let lane = self.lanes.entry(copy.to);
         let overdue = core::mem::take(&mut lane.overdue);
         let Some(datagram) = copy.datagram else { return };
+        self.train_pause = self.train_pause.saturating_sub(1);
         if attempts_ago == 0 && !ack.is_deferred {
             lane.largest_acked = lane.largest_acked.max(copy.datagram_number);
         }
@@ -482,6 +571,7 @@ impl Transport {
             lost.extend(self.take(number));
         }
         for mut copy in lost {
+            self.train_pause = TRAIN_PAUSE_DATAGRAMS;
             let sent_at = copy.sent_at[0].unwrap_or(now);
             if let Some(datagram) = copy.datagram {
                 self.update_controllers(datagram.passage, |bbr, departure| {

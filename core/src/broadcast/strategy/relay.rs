@@ -19,20 +19,22 @@
 //!    requests those broadcasts. If A no longer has them, D reports [`RumorsMissed`](crate::EventKind::RumorsMissed).
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use crate::broadcast::Broadcast;
 use crate::broadcast::gossip::{NewRumor, Route};
 use crate::broadcast::overlay::ArrivalPath;
-use crate::broadcast::relay::OtherMembers;
+use crate::broadcast::relay::{Bundle, OtherMembers};
 use crate::broadcast::rumor::{Arrival, Rumor};
 use crate::context::Context;
 use crate::identity::Channel;
 use crate::membership::Membership;
 use crate::output::Output;
 use crate::streams::Streams;
+use crate::wire::bundle::{BundleEntry, Segment};
 use crate::wire::packet::PacketWriter;
-use crate::wire::relay::{Piece, RelayControl};
+use crate::wire::relay::{Piece, Position, RelayControl};
 use crate::wire::tags::Place;
 
 impl Broadcast {
@@ -61,6 +63,77 @@ impl Broadcast {
         }
     }
 
+    /// Counts a received piece or segment. A node without the relay route refuses both.
+    pub(crate) const fn count_piece(&self, cx: &mut Context) {
+        match self.relay {
+            Some(_) => cx.stats.pieces_received += 1,
+            None => cx.stats.controls_refused += 1,
+        }
+    }
+
+    /// Stores a segment. Returns the encoded piece if the segment completes its train.
+    pub(crate) fn receive_segment(
+        &mut self,
+        cx: &Context,
+        from: SocketAddr,
+        segment: &Segment<'_>,
+    ) -> Option<Vec<u8>> {
+        self.relay.as_mut()?.on_segment(cx.now, from, segment)
+    }
+
+    /// Relays a piece with several broadcasts, and normally queues them for delivery together. Returns those that the caller
+    /// must pass to [`deliver_and_forward`](Self::deliver_and_forward) singly instead.
+    pub(crate) fn receive_bundle(
+        &mut self,
+        cx: &mut Context,
+        membership: &Membership,
+        streams: &mut Streams,
+        from: SocketAddr,
+        piece: &Piece<'_>,
+    ) -> Vec<NewRumor> {
+        self.reconcile_if_stale(cx, membership, streams);
+        let (table, now, mut has_bare) = (membership.table(), cx.now, false);
+        let known_origin = |name: &[u8]| table.find(name).and_then(|id| table.name_of(id));
+        let first = Arrival::numbered(&piece.data, None, from);
+        let head = first.to_rumor(now, known_origin);
+        let Some((route, head)) = self.relay.as_mut().zip(head) else { return Vec::new() };
+        let bundle = Bundle { head: Arc::new(head), count: piece.count };
+        let are_new =
+            route.on_bundle(cx, table, from, piece, |key, BundleEntry { channel, payload, .. }| {
+                has_bare |= channel == Channel::BARE;
+                self.overlay.missing.remove(key.short());
+                self.rumors.observe_in_either_form(now, &Arrival { key, channel, payload, ..first })
+            });
+        // Replays are recorded singly, and so are the broadcasts that members outside the route may need.
+        if !are_new.contains(&false)
+            && !has_bare
+            && self.overlay.unlinked.is_empty()
+            && !self.replays.is_too_old(now, &bundle.head)
+            && piece.data.origin != membership.me().name.as_bytes()
+        {
+            route.accept(cx, piece.position, Some((bundle, from)));
+            return Vec::new();
+        }
+        let mut new = Vec::new();
+        for ((rumor, serial), is_new) in bundle.unpack(0).zip(piece.serials()).zip(are_new) {
+            let position = Position { serial, ..piece.position };
+            if !is_new {
+                cx.stats.rumor_duplicates += 1;
+                route.accept(cx, position, None);
+                continue;
+            }
+            if rumor.channel == Channel::BARE {
+                self.rumors.cache_payload(now, &rumor);
+            }
+            new.push(NewRumor { rumor, from, route: Route::Relays(position) });
+        }
+        new
+    }
+
+    pub(crate) fn rumors_ready(&self) -> usize {
+        self.relay.as_ref().map_or(0, |route| route.rumors_ready())
+    }
+
     /// Relays a piece. Returns the rumour if the piece completes a new one; the caller must then pass it to
     /// [`deliver_and_forward`](Self::deliver_and_forward).
     pub(crate) fn receive_piece(
@@ -72,10 +145,7 @@ impl Broadcast {
         piece: &Piece<'_>,
     ) -> Option<NewRumor> {
         self.reconcile_if_stale(cx, membership, streams);
-        let Some(route) = &mut self.relay else {
-            cx.stats.controls_refused += 1;
-            return None;
-        };
+        let route = self.relay.as_mut()?;
         let arrival = Arrival::numbered(&piece.data, None, from);
         let is_known = self.rumors.has_seen(arrival.key);
         let payload =

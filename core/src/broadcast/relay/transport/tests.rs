@@ -1,7 +1,5 @@
 //! Tests of the retransmissions, polls and failures of a copy.
 
-use alloc::sync::Arc;
-
 use super::super::fragment::Fragment;
 use super::*;
 use crate::broadcast::rumor::Rumor;
@@ -24,7 +22,8 @@ impl Sender {
         let position = Position { feed: 1, serial: 0 };
         let fragment =
             Arc::new(Fragment::whole(&Rumor::sample(Channel(1)), position, now).unwrap());
-        let duty = DutyId::Own { class: crate::TrafficClass::Ordinary, serial: 0, offset: 0 };
+        let duty =
+            DutyId::Own { class: crate::TrafficClass::Ordinary, serial: 0, offset: 0, count: 1 };
         let task = Task { has_other_relays, ..Task::new(duty, fragment, Scope::Cluster) };
         let mut transport = Transport::new(7);
         transport.send(now, &table, peer, task);
@@ -39,7 +38,7 @@ impl Sender {
             self.now = self.now.max(self.transport.deadline()?);
             self.transport.run_timers(self.now, &self.table);
             let Some(to) = self.transport.next_recipient(self.now) else { continue };
-            self.transport.fill(self.now, &self.table, to, |transmission| {
+            self.transport.fill(self.now, &self.table, to, SAFE_DATAGRAM, |transmission| {
                 sent = Some(match transmission {
                     Transmission::Piece(_, ticket) => (ticket, false),
                     Transmission::Poll(ticket) => (ticket, true),
@@ -52,8 +51,14 @@ impl Sender {
     }
 
     fn acknowledge(&mut self, ticket: Ticket, is_done: bool, is_congested: bool) {
-        let ack =
-            PieceAck { ticket, is_done, is_congested, is_deferred: false, is_catching_up: false };
+        let ack = PieceAck {
+            ticket,
+            is_done,
+            is_congested,
+            is_deferred: false,
+            is_catching_up: false,
+            reads_bundles: true,
+        };
         self.transport.on_ack(self.now, &self.table, ack, Vec::new());
     }
 
@@ -159,6 +164,7 @@ fn only_an_immediate_ack_measures_the_round_trip() {
             is_congested: false,
             is_deferred,
             is_catching_up: false,
+            reads_bundles: true,
         };
         sender.transport.on_ack(sender.now + rtt, &sender.table, ack, Vec::new());
         sender.transport.peers.base_rtt(&sender.table, sender.peer)
@@ -177,7 +183,7 @@ fn only_a_limited_queue_for_a_delegate_behind_a_line_is_exempt_from_the_origins_
         let mut transport = Transport::new(0);
         transport.lines.set_regions([(0, 2)].into_iter());
         let task = Task::new(
-            DutyId::Own { class: crate::TrafficClass::Ordinary, serial: 0, offset: 0 },
+            DutyId::Own { class: crate::TrafficClass::Ordinary, serial: 0, offset: 0, count: 1 },
             Arc::clone(&fragment),
             scope,
         );
