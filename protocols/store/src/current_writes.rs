@@ -39,9 +39,14 @@ impl Store {
             // That node may also have dropped a key at an expiry that a client has extended elsewhere.
             let is_extended =
                 |end: Expiry| end.number > received.get(self.origins.get(end.stamp.writer).id);
-            if !item.remove(dot, |end| expired_early.contains(&end.expires) || is_extended(end)) {
+            let dropped =
+                item.remove(dot, |end| expired_early.contains(&end.expires) || is_extended(end));
+            if dropped.is_empty() {
                 continue;
             }
+            // An expired part is its own tombstone, and we inherit that node's floor only for the writes that we lacked.
+            // Without this entry, a member that has missed the expiry would fetch from us and keep its older version.
+            self.raise_floor(dropped, floor.expired_until_ms);
             if item.is_empty() {
                 self.forget(row);
             } else {

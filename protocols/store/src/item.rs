@@ -608,21 +608,20 @@ impl Item {
     }
 
     /// Drops the value or the increments that the given write created, because other nodes have deleted them and
-    /// garbage-collected the tombstone. Returns whether the item has changed.
+    /// garbage-collected the tombstone. Returns the dots of the dropped parts, including those of their expiries.
     ///
     /// Deletes and deleted parts stay. They may still have to overrule a write that those nodes have never seen. A part
     /// also stays if `is_spared` returns true for its expiry.
-    pub(crate) fn remove(&mut self, dot: Dot, is_spared: impl Fn(Expiry) -> bool) -> bool {
+    pub(crate) fn remove(&mut self, dot: Dot, is_spared: impl Fn(Expiry) -> bool) -> Vec<Dot> {
         let must_go = |stamp: Stamp, number, end| {
             Dot { writer: stamp.writer, number } == dot && !is_spared(end)
         };
         let set =
             self.set.take_if(|set| set.bytes.is_some() && must_go(set.stamp, set.number, set.end));
-        let slots_before = self.slots.len();
-        self.slots.retain(|slot| {
-            slot.number == slot.deleted_number || !must_go(slot.since, slot.number, slot.end)
+        let slots = self.slots.extract_if(.., |slot| {
+            slot.number != slot.deleted_number && must_go(slot.since, slot.number, slot.end)
         });
-        set.is_some() || self.slots.len() < slots_before
+        Self { set, del: None, slots: slots.collect() }.dots().collect()
     }
 
     /// Length of the value that was set, in bytes.

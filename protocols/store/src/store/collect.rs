@@ -139,8 +139,8 @@ impl Store {
         dot.number > self.origins.get(dot.writer).received.frontier()
     }
 
-    /// Records writes that are about to be dropped. `expired_at` is their expiry, or 0 if they were deleted.
-    pub(super) fn raise_floor(&mut self, dots: impl IntoIterator<Item = Dot>, expired_at: u64) {
+    /// Records writes that are about to be dropped. `expired_at` is their latest possible expiry, or 0 if they were deleted.
+    pub(crate) fn raise_floor(&mut self, dots: impl IntoIterator<Item = Dot>, expired_at: u64) {
         let floor = &mut self.collector.floor;
         for dot in dots {
             let known = self.origins.get(dot.writer);

@@ -371,3 +371,43 @@ fn a_deleted_key_whose_expiry_was_changed_before_the_absence_does_not_return() {
     world.run(5_000);
     assert_eq!([0, 1].map(|node| world.get(node, "session")), [None, None]);
 }
+
+#[test]
+fn a_member_that_drops_an_expired_key_on_its_return_passes_that_on_to_an_older_copy() {
+    let revives = |way: &&str| {
+        let mut world = World::new(15, 3);
+        world.set_tombstone_time(MINUTE);
+        match *way {
+            "expire a counter" => _ = world.add(2, "k", 1).unwrap(),
+            _ => _ = world.set(2, "k", "lasting"),
+        }
+        world.run_until_equal(5_000).unwrap();
+        world.partition(&[0, 0, 1]);
+        let now = world.now(1);
+        let expires = Some(now.wall_ms + 10_000);
+        match *way {
+            "overwrite" => _ = world.set_until(1, "k", "brief", expires),
+            _ => _ = world.nodes[1].replica.store_mut().expire(now, b"k", expires).unwrap(),
+        }
+        world.run(5_000);
+        let with_expiry = snapshot::encode(world.store(1), "");
+
+        // Node 1 misses this delete, and will need the list of writes. Node 2 gets the delete, but not the expiry.
+        world.partition(&[0, 1, 2]);
+        set_and_delete(&mut world, 0, 0..1);
+        let now = world.now(2);
+        for news in world.nodes[0].replica.store_mut().news(0, DATAGRAM_LEN) {
+            world.nodes[2].replica.receive(now, &news).unwrap();
+        }
+        world.run(3 * MINUTE);
+        world.restore(1, &with_expiry);
+        world.partition(&[0, 0, 1]);
+        world.run(5_000);
+        assert!(world.store(1).describe(b"k").is_empty());
+        world.partition(&[0, 1, 1]);
+        world.run(5_000);
+        world.get(2, "k").is_some()
+    };
+    let ways = ["expire a value", "expire a counter", "overwrite"];
+    assert_eq!(ways.into_iter().filter(revives).collect::<Vec<_>>(), [""; 0]);
+}
