@@ -52,6 +52,8 @@ impl Tombstone {
 pub(crate) struct Collector {
     /// The queues. Each entry has the moment from which its age counts.
     queues: [BTreeMap<QueueKey, RunningSecond>; 4],
+    /// For each tombstone that was [moved to the back](Self::move_to_back), the time under which it is queued.
+    requeued_at: BTreeMap<RowId, u64>,
     /// The entry of [`Queue::BeyondGap`] that was visited last.
     cursor: Option<QueueKey>,
     /// For each queue, the memory of its tombstones in bytes.
@@ -74,6 +76,7 @@ impl Collector {
     pub(crate) fn new(time_ms: u64, budget: usize) -> Self {
         Self {
             queues: Default::default(),
+            requeued_at: BTreeMap::new(),
             cursor: None,
             queue_bytes: [0; 4],
             row_bytes: 0,
@@ -113,6 +116,11 @@ impl Collector {
 
     /// Removes a tombstone that was [added](Self::add) with the same arguments. Returns the beginning of its age.
     pub(crate) fn remove(&mut self, tombstone: Tombstone, row_bytes: usize) -> RunningSecond {
+        let at = self.requeued_at.remove(&tombstone.row).unwrap_or(tombstone.at);
+        self.remove_entry(Tombstone { at, ..tombstone }, row_bytes)
+    }
+
+    fn remove_entry(&mut self, tombstone: Tombstone, row_bytes: usize) -> RunningSecond {
         let removed = [tombstone.queue, Queue::BeyondGap]
             .into_iter()
             .find_map(|queue| Some((queue, self.queues[queue as usize].remove(&tombstone.key())?)));
@@ -122,10 +130,20 @@ impl Collector {
         since
     }
 
-    /// Moves a tombstone into another queue. The tombstone keeps its age.
+    /// Moves a tombstone, as its present queue has returned it, into another queue. The tombstone keeps its age.
     pub(crate) fn move_to(&mut self, tombstone: Tombstone, row_bytes: usize, queue: Queue) {
-        let since = self.remove(tombstone, row_bytes);
+        let since = self.remove_entry(tombstone, row_bytes);
         self.add(Tombstone { queue, ..tombstone }, row_bytes, since);
+    }
+
+    /// Moves a tombstone behind all others in its queue, so that the budget treats it as the newest of its kind.
+    pub(crate) fn move_to_back(&mut self, tombstone: Tombstone, row_bytes: usize) {
+        let since = self.remove(tombstone, row_bytes);
+        let last = self.queues[tombstone.queue as usize].keys().next_back();
+        let last_at = last.map_or(0, |&(at, _)| u64::from_be_bytes(at));
+        let at = tombstone.at.max(last_at.saturating_add(1));
+        self.requeued_at.insert(tombstone.row, at);
+        self.add(Tombstone { at, ..tombstone }, row_bytes, since);
     }
 
     /// Visits the next tombstone of [`Queue::BeyondGap`]. Returns `None` at the end of the queue, and then starts again.

@@ -122,6 +122,11 @@ impl Store {
             let row = self.put(key, joined);
             self.live.note_revival(row);
             self.repairs += 1;
+            if self.counted_version(row).is_none() && !self.is_hidden(row) {
+                // A full budget would drop this old tombstone at once. The next repair would then bring the value back
+                // from a member that still has it, and the key could come and go for as long as any tombstone is left.
+                self.collector.move_to_back(self.tombstone(row), self.table.cost(row));
+            }
         } else if is_shown_there && held.stripped().is_some() && self.admits(key, &joined, row) {
             // The member has missed an expiry. Release 0.1.6 accepts that expiry only together with the value's bytes, so
             // we hold the bytes again for the member's next repair.

@@ -411,3 +411,23 @@ fn a_member_that_drops_an_expired_key_on_its_return_passes_that_on_to_an_older_c
     let ways = ["expire a value", "expire a counter", "overwrite"];
     assert_eq!(ways.into_iter().filter(revives).collect::<Vec<_>>(), [""; 0]);
 }
+
+#[test]
+fn a_tombstone_for_which_only_one_member_had_room_still_ends_a_revived_key_everywhere() {
+    let mut world = World::new(16, 10);
+    world.set_tombstone_budget(2_000);
+    world.nodes[0].replica.store_mut().set_tombstone_budget(20_000);
+    world.partition(&[0, 1]);
+    world.set(1, "deleted-0", "older");
+    world.run(1_000);
+    set_and_delete(&mut world, 0, 0..30);
+    world.run(10_000);
+    // The older write reaches the members that have dropped its tombstone, while node 0 is away.
+    world.partition(&[1, 0]);
+    world.run(10_000);
+    assert!((1..10).all(|node| world.get(node, "deleted-0").is_some()));
+    world.reunite();
+    assert!(world.run_until_equal(2 * MINUTE).is_some());
+    assert_eq!((world.get(1, "deleted-0"), world.repairs()), (None, 9));
+    assert!(world.store(1).tombstone_bytes() <= 2_000);
+}
