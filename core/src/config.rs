@@ -47,8 +47,8 @@ pub enum Stagger {
 
 /// The settings of a node.
 ///
-/// Start from a preset, such as [`quick`](Self::quick) or [`wan`](Self::wan), and change the fields that you need. If
-/// you use a runtime crate, call `NodeOptions::configure`, which changes fields of the preset that the options hold.
+/// If you use a runtime crate, choose your settings with `NodeOptions::builder`. Otherwise start from
+/// [`quick`](Self::quick), and change the fields that you need. The other presets and the default can lose broadcasts.
 ///
 /// Below, a *rumour* is an application broadcast, and `classic` and `matching` are values of [`Mode`].
 ///
@@ -457,6 +457,7 @@ mod tests {
         assert_eq!((wan.suspicion_mult, local.suspicion_mult), (6, 3));
         assert_eq!((lan.gossip_fanout, wan.gossip_fanout, local.gossip_fanout), (3, 4, 3));
         assert_eq!((local.retransmit_mult, local.indirect_checks), (2, 1));
+        assert_eq!(local.rumor_retransmit_mult, lan.rumor_retransmit_mult);
     }
 
     #[test]

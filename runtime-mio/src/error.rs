@@ -4,7 +4,7 @@
 use std::io;
 use std::net::SocketAddr;
 
-use rumormill::NameError;
+use rumormill::{ConfigError, KeyError, NameError};
 use thiserror::Error;
 
 /// Reason why a node could not start. Each message explains how to fix the problem.
@@ -102,6 +102,12 @@ pub enum StartError {
         /// Error of the system.
         source: io::Error,
     },
+    /// Invalid setting.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    /// Invalid encryption key.
+    #[error(transparent)]
+    Key(KeyError),
 }
 
 rumormill::debug_as_message!(StartError);

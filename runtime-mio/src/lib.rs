@@ -19,6 +19,8 @@
 #![doc = include_str!("../examples/watch_mio.rs")]
 //! ```
 //!
+//! [`NodeOptions::builder`] sets an encryption key, the timings for a WAN, and other settings.
+//!
 //! A closure is enough for an application that only handles events. Implement [`App`] to also receive commands from
 //! other threads, or to poll your own sockets on the same loop. One iteration of the loop is called a *turn*. Call
 //! [`Runtime::turn`] to run a single turn, or [`Runtime::run`] to run the loop until it stops.
@@ -91,6 +93,7 @@
 
 mod app;
 mod bound;
+mod builder;
 mod clock;
 mod common;
 mod delay;
@@ -117,6 +120,7 @@ mod udp;
 
 pub use app::{App, Ctl};
 pub use bound::Bound;
+pub use builder::NodeOptionsBuilder;
 pub use clock::{Clock, entropy, wall_clock};
 pub use common::RuntimeStats;
 pub use driver::Runtime;

@@ -8,6 +8,8 @@ use crate::error::StartError;
 use crate::resolve::resolve_one;
 
 /// Settings of a new node.
+///
+/// Use [`quick`](Self::quick) for the recommended settings, or [`builder`](Self::builder) to change some of them.
 #[derive(Clone, Debug)]
 pub struct NodeOptions {
     /// Name of the node, unique in the cluster. `None`: the advertised address.
@@ -66,7 +68,17 @@ impl NodeOptions {
         Self { name: Some(name), bind, advertise: None, params, incarnation: None }
     }
 
-    /// Creates options for a local network, with the parameters of [`Config::lan`].
+    /// **Can lose broadcasts**, because it has the parameters of [`Config::lan`]. Prefer [`quick`](Self::quick).
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`quick`](Self::quick).
+    pub fn lan(name: impl AsRef<[u8]>, bind: &str) -> Result<Self, StartError> {
+        Ok(Self::new(NodeName::new(name)?, resolve_one(bind)?, Params::lan()))
+    }
+
+    /// Creates options for a local network, with the parameters of [`Config::quick`]: broadcasts arrive within
+    /// milliseconds, and lost ones are repaired.
     ///
     /// `bind` has the form `HOST:PORT`, as for [`resolve`](crate::resolve()). `name` is used verbatim, including
     /// spaces.
@@ -74,21 +86,12 @@ impl NodeOptions {
     /// # Errors
     ///
     /// [`StartError`] for an invalid name or address, and for an unknown host.
-    pub fn lan(name: impl AsRef<[u8]>, bind: &str) -> Result<Self, StartError> {
-        Ok(Self::new(NodeName::new(name)?, resolve_one(bind)?, Params::lan()))
-    }
-
-    /// Like [`lan`](Self::lan), with the parameters of [`Config::quick`]: broadcasts arrive
-    /// within milliseconds.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as [`lan`](Self::lan).
     pub fn quick(name: impl AsRef<[u8]>, bind: &str) -> Result<Self, StartError> {
         Ok(Self { params: Params::quick(), ..Self::lan(name, bind)? })
     }
 
-    /// Changes individual settings. All other settings keep their current values.
+    /// Changes individual settings of existing options, and keeps the others. For new options, use
+    /// [`builder`](Self::builder).
     ///
     /// ```
     /// use rumormill_mio::NodeOptions;

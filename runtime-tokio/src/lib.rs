@@ -29,7 +29,7 @@
 //! | send a message to all members, and receive it | [`Cluster::broadcast`], [`Cluster::events`] |
 //! | send messages to one member, and learn whether they arrived | [`Cluster::send`] |
 //! | ask one member and await its answer | [`Cluster::request`], [`Cluster::serve`] |
-//! | set an encryption key, a label or a timeout | [`NodeOptions::configure`] |
+//! | set an encryption key, a label, or the timings for a WAN | [`NodeOptions::builder`] |
 //! | see warnings | install a subscriber of `tracing`, such as `tracing_subscriber::fmt::init()` |
 //!
 //! [The notice board](tutorial) is a worked example of a program with its own protocol. It covers broadcasts, state
@@ -42,7 +42,7 @@
 //!
 //! # Key rotation
 //!
-//! Members with a key in [`Config::keyring`](rumormill::Config::keyring) encrypt all traffic. [`Cluster::keys`] changes
+//! Members with a [key](NodeOptionsBuilder::key) encrypt all traffic. [`Cluster::keys`] changes
 //! the key of all running members with a single call.
 //!
 //! # Testing your service
@@ -53,8 +53,7 @@
 //! # Everything else
 //!
 //! [`Cluster::call`] gives access to the whole interface of the [`Node`](rumormill::Node): failed members, round-trip
-//! times, datagrams to a single member, state for members that join later. [`Config`](rumormill::Config) has the
-//! parameters and the encryption keys.
+//! times, datagrams to a single member, state for members that join later.
 //!
 //! # Futures in `select!`
 //!
@@ -145,7 +144,7 @@ pub use rumormill;
 pub use rumormill::OwnedMember as Member;
 pub use rumormill_group;
 #[doc(inline)]
-pub use rumormill_mio::{ExtraOptions, NodeOptions, StartError, resolve};
+pub use rumormill_mio::{ExtraOptions, NodeOptions, NodeOptionsBuilder, StartError, resolve};
 pub use transport::Transport;
 pub use watch::Watch;
 

@@ -26,7 +26,7 @@ impl Params {
         Ok(Self { config, extra })
     }
 
-    /// Returns the parameters of [`Config::lan`], which are known to be valid.
+    /// **Can lose broadcasts**, because it returns the parameters of [`Config::lan`]. Prefer [`quick`](Self::quick).
     #[must_use]
     pub fn lan() -> Self {
         Self { config: Config::lan(), extra: ExtraConfig::default() }

@@ -9,7 +9,9 @@ use crate::wire::control::TREES;
 use crate::wire::keyring::Keyring;
 
 impl Config {
-    /// memberlist's defaults for a local network.
+    /// **Can lose broadcasts**, even on a faultless network. These are memberlist's defaults for a local network.
+    ///
+    /// Their classic gossip sends to random members, and repairs nothing. Prefer [`quick`](Self::quick).
     #[must_use]
     pub fn lan() -> Self {
         Self {
@@ -77,7 +79,7 @@ impl Config {
         }
     }
 
-    /// The settings of [`lan`](Self::lan) with faster broadcasts, for a cluster of Rumormill members.
+    /// The settings of [`lan`](Self::lan) with fast broadcasts whose losses are repaired. This is the recommended preset.
     ///
     /// Members forward each broadcast at once, through relays that they choose themselves. A broadcast then takes
     /// milliseconds, instead of most of a second. The two presets interoperate with each other and with memberlist, so
@@ -87,14 +89,18 @@ impl Config {
         Self { rumor_mode: Mode::Matching, ..Self::lan() }
     }
 
-    /// Settings for a cluster of Serf agents on a local network: uses their protocol versions and leave intents.
+    /// **Can lose broadcasts**, like [`lan`](Self::lan). Adds the protocol versions and leave intents of Serf's agents.
+    ///
     /// Channel 0 belongs to Serf: state and broadcasts there must be Serf's own messages.
     #[must_use]
     pub fn serf() -> Self {
         Self { delegate_version: [2, 5, 4], serf_intents: true, ..Self::lan() }
     }
 
-    /// memberlist's defaults for links with delays of 100 ms and more.
+    /// **Can lose broadcasts**, like [`lan`](Self::lan). These are memberlist's defaults for delays of 100 ms and more.
+    ///
+    /// To have losses repaired, call `wan` on a runtime's `NodeOptions::builder`, or set
+    /// [`rumor_mode`](Self::rumor_mode) to [`Mode::Matching`].
     #[must_use]
     pub fn wan() -> Self {
         Self {
@@ -111,14 +117,15 @@ impl Config {
         }
     }
 
-    /// memberlist's defaults for a single host: short timeouts, few retransmissions.
+    /// **Can lose broadcasts**, like [`lan`](Self::lan). These are memberlist's short timeouts for a single host.
+    ///
+    /// Broadcasts are sent as often as with `lan`, because random gossip misses members however good the network is.
     #[must_use]
     pub fn local() -> Self {
         Self {
             stream_timeout: Duration::from_secs(1),
             indirect_checks: 1,
             retransmit_mult: 2,
-            rumor_retransmit_mult: 2,
             suspicion_mult: 3,
             push_pull_interval: Some(Duration::from_secs(15)),
             probe_timeout: Duration::from_millis(200),
@@ -131,6 +138,7 @@ impl Config {
 }
 
 impl Default for Config {
+    /// **Can lose broadcasts**, because it returns [`Config::lan`]. Prefer [`Config::quick`].
     fn default() -> Self {
         Self::lan()
     }

@@ -12,7 +12,6 @@ use std::env;
 use std::error::Error;
 
 use board::Board;
-use rumormill_tokio::rumormill::{Key, Keyring};
 use rumormill_tokio::{Cluster, NodeOptions};
 use tokio::io::{AsyncBufReadExt, BufReader, stdin};
 
@@ -24,12 +23,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
             "usage: notices NAME ADDR [SEED]..., such as: notices ada 127.0.0.1:7001".into()
         );
     };
-    let mut keyring = Keyring::new();
+    let mut options = NodeOptions::builder(name, &own);
     if let Ok(key) = env::var("NOTICES_KEY") {
-        keyring.install(Key::new(key.as_bytes())?)?;
+        options = options.key(key);
     }
-    let options = NodeOptions::quick(name, &own)?.configure(|config| config.keyring = keyring)?;
-    let cluster = Cluster::start(options).await?;
+    let cluster = Cluster::start(options.build()?).await?;
     cluster.set_tags([("app", "notices")])?;
 
     let mut board = Board::default();

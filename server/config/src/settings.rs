@@ -146,7 +146,8 @@ pub fn preset_config(preset: Preset) -> Config {
     match preset {
         Preset::Lan => Config::lan(),
         Preset::Wan => Config::wan(),
-        Preset::Local => Config::local(),
+        // Experiments measure memberlist's own value. Nodes do not depend on it, because they default to mode matching.
+        Preset::Local => Config { rumor_retransmit_mult: 2, ..Config::local() },
         Preset::Serf => Config::serf(),
         // `DefaultWANConfig` of memberlist, with the flags of the original's program.
         Preset::Thesis => Config {

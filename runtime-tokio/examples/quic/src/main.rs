@@ -14,8 +14,8 @@ use rumormill_tokio::rumormill::{Channel, EventKind};
 use rumormill_tokio::{Cluster, NodeOptions};
 
 fn start(name: &str, endpoint: Endpoint) -> Result<Cluster> {
-    let options = NodeOptions::quick(name, &endpoint.local_addr()?.to_string())?
-        .configure(|config| config.packet_size_max = PACKET_SIZE_MAX)?;
+    let addr = endpoint.local_addr()?.to_string();
+    let options = NodeOptions::builder(name, &addr).packet_size_max(PACKET_SIZE_MAX).build()?;
     Ok(Cluster::with_transport(Quic::new(endpoint), options)?)
 }
 

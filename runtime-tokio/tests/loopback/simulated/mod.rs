@@ -28,6 +28,7 @@ mod own_metadata;
 mod requests;
 mod rotation;
 mod service;
+mod settings;
 
 use std::ops::Range;
 use std::time::Duration;

@@ -1,0 +1,189 @@
+//! The builder with which a program chooses the settings of a member.
+
+use std::time::Duration;
+
+use rumormill::{
+    Config, ExtraConfig, IpNet, Key, KeyError, Keyring, NameError, NodeName, Params, Zone,
+};
+
+use crate::error::StartError;
+use crate::options::NodeOptions;
+use crate::resolve::resolve_one;
+
+/// Builder of a member's settings; see [`NodeOptions::builder`].
+///
+/// If two calls change the same setting, the later call wins. [`build`](Self::build) reports invalid values.
+#[derive(Clone, Debug)]
+#[must_use = "call `build` to get the options"]
+pub struct NodeOptionsBuilder {
+    name: Result<NodeName, NameError>,
+    bind: String,
+    advertise: Option<String>,
+    config: Config,
+    extra: ExtraConfig,
+    /// An invalid secret must fail the build, or the member would run without encryption.
+    key_error: Option<KeyError>,
+}
+
+impl NodeOptions {
+    /// Starts from the settings of [`quick`](Self::quick), which suit a local network and repair lost broadcasts.
+    ///
+    /// `name` must be unique in the cluster. `bind` is the address to listen on, in the form `HOST:PORT`.
+    ///
+    /// ```
+    /// # use rumormill_mio::NodeOptions;
+    /// # let secret = [7; 32];
+    /// let options = NodeOptions::builder("ada", "0.0.0.0:7946")
+    ///     .wan()
+    ///     .advertise("192.0.2.7:7946")
+    ///     .key(secret)
+    ///     .zone("frankfurt")
+    ///     .build()?;
+    /// # Ok::<(), rumormill_mio::StartError>(())
+    /// ```
+    pub fn builder(name: impl AsRef<[u8]>, bind: &str) -> NodeOptionsBuilder {
+        NodeOptionsBuilder {
+            name: NodeName::new(name),
+            bind: bind.to_owned(),
+            advertise: None,
+            config: Config::quick(),
+            extra: ExtraConfig::default(),
+            key_error: None,
+        }
+    }
+}
+
+impl NodeOptionsBuilder {
+    /// Uses timings for links with delays of 100 ms and more. Lost broadcasts are still repaired.
+    ///
+    /// Slow links then cause fewer false suspicions, but detecting a crash takes over half a minute instead of some
+    /// seconds. The timings are those of [`Config::wan`]. To adjust one of them, call this method first.
+    pub fn wan(self) -> Self {
+        let wan = Config::wan();
+        self.configure(|config| {
+            config.probe_interval = wan.probe_interval;
+            config.probe_timeout = wan.probe_timeout;
+            config.suspicion_mult = wan.suspicion_mult;
+            config.gossip_interval = wan.gossip_interval;
+            config.gossip_fanout = wan.gossip_fanout;
+            config.gossip_to_dead = wan.gossip_to_dead;
+            config.push_pull_interval = wan.push_pull_interval;
+            config.stream_timeout = wan.stream_timeout;
+            config.reclaim_after = wan.reclaim_after;
+        })
+    }
+
+    /// Sets the `HOST:PORT` at which the others reach this member, if that is not the bound address, as behind NAT.
+    /// Port 0 stands for the bound port.
+    pub fn advertise(mut self, addr: &str) -> Self {
+        self.advertise = Some(addr.to_owned());
+        self
+    }
+
+    /// Encrypts all traffic with a secret of 16, 24 or 32 random bytes, which must be the same on all members.
+    ///
+    /// Without a key, anybody who reaches the port can join the cluster.
+    #[doc(alias("encryption", "secret"))]
+    pub fn key(mut self, secret: impl AsRef<[u8]>) -> Self {
+        let mut keyring = Keyring::new();
+        match Key::new(secret.as_ref()) {
+            Ok(key) => _ = keyring.install(key).expect("an empty keyring has room"),
+            Err(error) => self.key_error = Some(error),
+        }
+        self.keyring(keyring)
+    }
+
+    /// Like [`key`](Self::key), with several keys, such as those that the member has saved during a key rotation.
+    pub fn keyring(self, keyring: Keyring) -> Self {
+        self.configure(|config| config.keyring = keyring)
+    }
+
+    /// Names the cluster, in at most 255 bytes. Members with different labels never merge by mistake.
+    pub fn label(self, label: impl AsRef<[u8]>) -> Self {
+        self.configure(|config| config.label = label.as_ref().to_vec())
+    }
+
+    /// Names the member's site, such as its data centre, so that few copies of a broadcast travel between sites.
+    /// Without zones, members infer their sites from round-trip times.
+    pub fn zone(self, name: &str) -> Self {
+        self.configure(|config| config.zone = Some(Zone::named(name)))
+    }
+
+    /// Accepts only members in these networks; see [`Config::allowed_networks`]. By default, all networks are allowed.
+    pub fn allowed_networks(self, networks: impl IntoIterator<Item = IpNet>) -> Self {
+        self.configure(|config| config.allowed_networks = Some(Vec::from_iter(networks)))
+    }
+
+    /// Sets how often the member probes another one, and how long it waits for the ack. Default: 1 s and 500 ms.
+    ///
+    /// A shorter interval detects a crash sooner, but also declares a paused member dead sooner. The timeout must be
+    /// shorter than the interval, and should exceed nearly all round trips.
+    pub fn probes(self, interval: Duration, timeout: Duration) -> Self {
+        self.configure(|config| {
+            config.probe_interval = Some(interval);
+            config.probe_timeout = timeout;
+        })
+    }
+
+    /// Sets the maximum UDP payload in bytes. Default: 1 400.
+    ///
+    /// Keep it 48 bytes below the path MTU, or a tunnel may drop the largest datagrams. 1 200 is valid with any settings.
+    #[doc(alias = "mtu")]
+    pub fn packet_size_max(self, bytes: usize) -> Self {
+        self.configure(|config| config.packet_size_max = bytes)
+    }
+
+    /// Sets the size of [each buffer for broadcasts](ExtraConfig::relay_bytes_max) in bytes. Default: 20 MiB.
+    ///
+    /// One broadcast may take a quarter of this size. More memory also lets a slow member fall further behind without
+    /// a loss. Use the same value on all members.
+    pub fn relay_bytes_max(mut self, bytes: usize) -> Self {
+        self.extra.relay_bytes_max = bytes;
+        self
+    }
+
+    /// Makes this member's broadcasts wait for every live member, instead of leaving a very slow member behind.
+    ///
+    /// Choose this if a loss is worse than a stall, because one live member that receives nothing then stops the writer.
+    pub fn wait_for_all_members(mut self) -> Self {
+        self.extra.wait_for_all_members = true;
+        self
+    }
+
+    /// Keeps the member from fetching the broadcasts that were sent shortly before it joined.
+    ///
+    /// This saves traffic if your program discards such [replays](rumormill::Node::is_replayed). Some may still arrive.
+    pub fn skip_replays(mut self) -> Self {
+        self.extra.fetch_replays = false;
+        self
+    }
+
+    /// Changes settings that have no method here. [`Config`] explains each of them.
+    ///
+    /// ```
+    /// # use rumormill_mio::NodeOptions;
+    /// let options = NodeOptions::builder("ada", "127.0.0.1:7946")
+    ///     .configure(|config| config.members_max = 500)
+    ///     .build()?;
+    /// # Ok::<(), rumormill_mio::StartError>(())
+    /// ```
+    pub fn configure(mut self, change: impl FnOnce(&mut Config)) -> Self {
+        change(&mut self.config);
+        self
+    }
+
+    /// Checks the settings, and looks up the host names in the addresses, which blocks the thread.
+    ///
+    /// # Errors
+    ///
+    /// [`StartError`] for an invalid name, address, key or setting, and for an unknown host.
+    pub fn build(self) -> Result<NodeOptions, StartError> {
+        if let Some(error) = self.key_error {
+            return Err(StartError::Key(error));
+        }
+        let params = Params::try_from(self.config)?.with(self.extra)?;
+        let mut options = NodeOptions::new(self.name?, resolve_one(&self.bind)?, params);
+        options.advertise = self.advertise.as_deref().map(resolve_one).transpose()?;
+        Ok(options)
+    }
+}

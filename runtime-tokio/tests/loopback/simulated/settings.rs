@@ -1,0 +1,81 @@
+//! The builder of a member's settings, and the broadcasts that its settings deliver.
+
+use rumormill::{Channel, Config, EventKind, ExtraConfig, Mode, Params, Zone};
+use rumormill_tokio::simulation::simulate;
+use rumormill_tokio::{Cluster, NodeOptions, NodeOptionsBuilder, StartError};
+use tokio::time::{sleep, timeout};
+
+use super::{MINUTE, SECOND, choose_seeds};
+
+fn builder(name: &str) -> NodeOptionsBuilder {
+    NodeOptions::builder(name, "0.0.0.0:7946")
+}
+
+#[test]
+fn the_builder_starts_from_quick_and_a_wan_changes_only_the_timings() {
+    assert_eq!(builder("ada").build().unwrap().params, Params::quick());
+    let options = builder("ada").label("red").wan().build().unwrap();
+    let expected = Config { rumor_mode: Mode::Matching, label: b"red".to_vec(), ..Config::wan() };
+    assert_eq!(*options.params, expected);
+}
+
+#[test]
+fn each_choice_reaches_the_options() {
+    let NodeOptions { params, advertise, .. } = builder("ada")
+        .advertise("192.0.2.7:1")
+        .key([1; 16])
+        .key([2; 32])
+        .zone("east")
+        .allowed_networks(["192.0.2.0/24".parse().unwrap()])
+        .probes(MINUTE, SECOND)
+        .packet_size_max(1200)
+        .relay_bytes_max(2 << 20)
+        .wait_for_all_members()
+        .skip_replays()
+        .build()
+        .unwrap();
+    assert_eq!(advertise, "192.0.2.7:1".parse().ok());
+    assert_eq!(params.keyring.primary().unwrap().as_bytes(), [2; 32]);
+    assert_eq!(params.zone, Some(Zone::named("east")));
+    assert!(!params.allows([192, 0, 3, 1].into()));
+    assert_eq!((params.probe_interval, params.probe_timeout), (Some(MINUTE), SECOND));
+    assert_eq!(params.packet_size_max, 1200);
+    let ExtraConfig { relay_bytes_max, wait_for_all_members, fetch_replays, .. } = *params.extra();
+    assert_eq!((relay_bytes_max, wait_for_all_members, fetch_replays), (2 << 20, true, false));
+}
+
+#[test]
+fn an_invalid_choice_fails_the_build() {
+    assert!(matches!(builder("").build(), Err(StartError::Name(_))));
+    assert!(matches!(builder("ada").key("").build(), Err(StartError::Key(_))));
+    assert!(matches!(builder("ada").probes(SECOND, SECOND).build(), Err(StartError::Config(_))));
+    assert!(matches!(builder("ada").relay_bytes_max(1).build(), Err(StartError::Config(_))));
+}
+
+#[test]
+fn an_encrypted_wan_loses_no_broadcast_to_packet_loss() {
+    simulate(choose_seeds(1, 10), async |sim| {
+        let mut members = Vec::new();
+        for name in ["ada", "bob", "eve", "joe", "kim"] {
+            let member = Cluster::start(builder(name).wan().key([7; 32]).build()?).await?;
+            sim.set_delay(name, SECOND / 20);
+            sim.set_loss(name, 2);
+            member.join_hosts(["ada:7946"]).await?;
+            members.push(member);
+        }
+        sim.wait_until(5 * MINUTE, || members.iter().all(|it| it.members().len() == 5)).await;
+        let subscriptions = Vec::from_iter(members[1..].iter().map(Cluster::events));
+        for number in 0..100 {
+            members[0].broadcast(Channel(1), &[number]).await?;
+            sleep(SECOND / 10).await;
+        }
+        for mut events in subscriptions {
+            let mut arrived = 0;
+            while arrived < 100 {
+                let event = timeout(MINUTE, events.next()).await?.unwrap();
+                arrived += u32::from(matches!(event.fact, EventKind::Rumor { .. }));
+            }
+        }
+        Ok(())
+    });
+}
