@@ -27,7 +27,7 @@ use tokio::runtime::{Builder, Handle};
 
 use crate::{ElectionMethod, FlushError, GroupEvent, JoinError, MapError, Member, RotateError};
 pub use direct::Receipt;
-pub use request::Requests;
+pub use request::{Answers, Requests};
 
 /// Wrapper that gives one of this crate's async handles a blocking API.
 #[derive(Clone, Debug)]

@@ -27,6 +27,7 @@
 //! | export metrics | [`Cluster::figures`] |
 //! | announce a service, and follow its instances | [`Cluster::set_tags`], [`Cluster::watch`] |
 //! | send a message to all members, and receive it | [`Cluster::broadcast`], [`Cluster::events`] |
+//! | ask all members with a tag | [`Cluster::query`] |
 //! | send messages to one member, and learn whether they arrived | [`Cluster::send`] |
 //! | ask one member and await its answer | [`Cluster::request`], [`Cluster::serve`] |
 //! | set an encryption key, a label, or the timings for a WAN | [`NodeOptions::builder`] |
@@ -105,6 +106,7 @@ mod leave;
 mod map;
 mod multicast;
 mod participation;
+mod query;
 mod receipts;
 mod replays;
 mod request;
@@ -137,6 +139,7 @@ pub use leave::LeaveError;
 pub use map::{HandoffError, MAP_BYTES_MAX, Map, MapError, MapWatch};
 pub use multicast::{FlushError, Group, GroupEvent};
 pub use participation::ParticipationError;
+pub use query::{Answers, Query};
 pub use receipts::Receipt;
 pub use request::{AlreadyServed, Request, RequestError, Requests};
 pub use rumormill;

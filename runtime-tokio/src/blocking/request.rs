@@ -6,7 +6,7 @@ use bytes::Bytes;
 use rumormill::{Channel, NodeName};
 
 use super::{Blocking, Cluster};
-use crate::{AlreadyServed, Request, RequestError};
+use crate::{AlreadyServed, Query, Request, RequestError};
 
 /// Iterator over the requests on one channel; see [`Cluster::serve`].
 ///
@@ -22,7 +22,26 @@ impl Iterator for Requests {
     }
 }
 
+/// Iterator over the outcomes of a query; see [`Cluster::query`]. [`next`](Iterator::next) blocks until a recipient has
+/// answered or failed.
+pub type Answers = Blocking<crate::Answers>;
+
+impl Iterator for Answers {
+    type Item = (NodeName, Result<Bytes, RequestError>);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.runtime.block_on(self.inner.next())
+    }
+}
+
 impl Cluster {
+    /// Sends a request to all members that the query selects; see [`rumormill_tokio::Cluster`](crate::Cluster::query).
+    #[must_use = "dropping the answers cancels the query"]
+    pub fn query(&self, query: Query) -> Answers {
+        let _context = self.runtime.enter();
+        Answers { inner: self.inner.query(query), runtime: self.runtime.clone() }
+    }
+
     /// Sends a request to the member `to`, and blocks until its answer has arrived; see
     /// [`rumormill_tokio::Cluster`](crate::Cluster::request).
     ///

@@ -37,6 +37,9 @@ pub enum RequestError {
     /// This member has left or stopped while the request was under way.
     #[error("this member has left or stopped before the answer came")]
     Stopped,
+    /// A [query](crate::Cluster::query) has timed out before it was this member's turn.
+    #[error("the query has timed out before it asked the member: raise its timeout or concurrency")]
+    NotAsked,
 }
 
 impl RequestError {
@@ -62,7 +65,11 @@ impl RequestError {
     #[must_use]
     pub const fn may_have_run(&self) -> bool {
         match self {
-            Self::NotSent(_) | Self::NotDelivered(_) | Self::NotServed | Self::Overloaded => false,
+            Self::NotSent(_)
+            | Self::NotDelivered(_)
+            | Self::NotServed
+            | Self::Overloaded
+            | Self::NotAsked => false,
             Self::Dropped
             | Self::AnswerTooLarge
             | Self::MemberLost

@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use rumormill_tokio::{NodeOptions, RequestError, blocking};
+use rumormill_tokio::{NodeOptions, Query, RequestError, blocking};
 
 use crate::{CHANNEL, TIMEOUT};
 
@@ -27,7 +27,10 @@ fn threads_ask_and_serve_until_their_members_leave() {
             });
         }
     });
+    let query = || Vec::from_iter(ada.query(Query::new(CHANNEL, b"all", TIMEOUT)));
+    assert!(query().contains(&(bob.name(), Ok("ada says all".into()))));
     ada.leave();
+    assert!(matches!(query()[..], [(_, Err(_))]));
     let error = ask("too late").unwrap_err();
     assert!(matches!(error, RequestError::NotSent(_) | RequestError::Stopped), "{error}");
     bob.leave();

@@ -25,6 +25,7 @@ mod map_republishing;
 mod map_tombstones;
 mod membership;
 mod own_metadata;
+mod queries;
 mod requests;
 mod rotation;
 mod service;

@@ -1,0 +1,153 @@
+//! Queries, each of which sends the same request to many members.
+
+use std::collections::HashMap;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_core::Stream;
+use rumormill::{Channel, MemberState, NodeName};
+use tokio::sync::Semaphore;
+use tokio::task::{self, JoinSet};
+use tokio::time::Instant;
+
+use crate::cluster::Cluster;
+use crate::request::RequestError;
+
+/// Default number of a query's requests in flight. Each needs a stream, so this leaves most streams to other work.
+const CONCURRENCY: usize = 32;
+
+/// A request for many members; see [`Cluster::query`].
+#[derive(Clone, Debug)]
+#[must_use = "pass the query to `Cluster::query`"]
+pub struct Query {
+    channel: Channel,
+    payload: Bytes,
+    timeout: Duration,
+    tags: Vec<(String, String)>,
+    concurrency: usize,
+}
+
+impl Query {
+    /// Creates a query for all members. `timeout` limits the whole query, and counts from [`Cluster::query`].
+    pub fn new(channel: Channel, payload: &[u8], timeout: Duration) -> Self {
+        let payload = Bytes::copy_from_slice(payload);
+        Self { channel, payload, timeout, tags: Vec::new(), concurrency: CONCURRENCY }
+    }
+
+    /// Asks only the members whose tag `key` has this value. If you give several tags, a member must have them all.
+    pub fn tag(mut self, key: &str, value: &str) -> Self {
+        self.tags.push((key.to_owned(), value.to_owned()));
+        self
+    }
+
+    /// Sets the maximum number of requests in flight. The default is 32, and 0 counts as 1.
+    ///
+    /// A lower limit spreads the load over time. However, a silent member keeps its place until it is declared dead or
+    /// the query times out. If such members fill all places, the remaining ones are [not asked](RequestError::NotAsked).
+    pub fn concurrency(mut self, limit: usize) -> Self {
+        self.concurrency = limit.clamp(1, Semaphore::MAX_PERMITS);
+        self
+    }
+}
+
+impl Cluster {
+    /// Sends a [request](Self::request) to all members that the query selects, and yields each answer or failure as it
+    /// comes. The recipients [serve](Self::serve) it like any other request.
+    ///
+    /// ```no_run
+    /// use std::time::Duration;
+    ///
+    /// use rumormill_tokio::Query;
+    /// use rumormill_tokio::rumormill::Channel;
+    ///
+    /// # async fn ask(cluster: rumormill_tokio::Cluster) {
+    /// let query = Query::new(Channel(1), b"load?", Duration::from_secs(5)).tag("role", "web");
+    /// let mut answers = cluster.query(query);
+    /// while let Some((name, outcome)) = answers.next().await {
+    ///     match outcome {
+    ///         Ok(load) => println!("{name}: {}", load.escape_ascii()),
+    ///         Err(error) => eprintln!("{name}: {error}"),
+    ///     }
+    /// }
+    /// # }
+    /// ```
+    ///
+    /// The recipients are chosen once, among the current [`members`](Self::members), which include this member. Each
+    /// recipient has exactly one outcome by the timeout. Every call asks anew, so make the call before your loop.
+    ///
+    /// # Panics
+    ///
+    /// Panics outside a tokio runtime.
+    #[doc(alias("request_all", "ask_all", "scatter"))]
+    pub fn query(&self, query: Query) -> Answers {
+        let Query { channel, payload, timeout, tags, concurrency } = query;
+        let mut recipients = self.members();
+        recipients.retain(|it| tags.iter().all(|(key, value)| it.tag(key) == Some(value.as_str())));
+        // Suspects probably stay silent, so they should not take the places of members that would answer.
+        recipients.sort_by_key(|member| member.state != MemberState::Alive);
+
+        let started_at = Instant::now();
+        let places = Arc::new(Semaphore::new(concurrency));
+        let mut answers = Answers { requests: JoinSet::new(), names: HashMap::new() };
+        for member in recipients {
+            let cluster = self.clone();
+            let places = Arc::clone(&places);
+            let name = member.name.clone();
+            let payload = payload.clone();
+            // Each request is a task, so that a slow reader of the answers does not use up the time of the others.
+            let request = answers.requests.spawn(async move {
+                // This wait needs no timer, because the requests that hold the places end by the same deadline.
+                let _place = places.acquire().await;
+                let remaining = timeout.saturating_sub(started_at.elapsed());
+                if remaining.is_zero() {
+                    return Err(RequestError::NotAsked);
+                }
+                cluster.request(&name, channel, &payload, remaining).await
+            });
+            answers.names.insert(request.id(), member.name);
+        }
+        answers
+    }
+}
+
+/// The outcomes of a [query](Cluster::query), one for each recipient. Unread answers stay in memory.
+///
+/// Drop this value once you have enough answers. No further member is asked then, but sent requests may still run.
+#[derive(Debug)]
+#[must_use = "dropping the answers cancels the query"]
+pub struct Answers {
+    requests: JoinSet<Result<Bytes, RequestError>>,
+    /// The recipient of each request. A task that is cancelled cannot return the name itself.
+    names: HashMap<task::Id, NodeName>,
+}
+
+impl Answers {
+    /// Waits for the next recipient's answer or failure. Returns `None` after the last one.
+    pub async fn next(&mut self) -> Option<(NodeName, Result<Bytes, RequestError>)> {
+        poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
+    }
+
+    /// Returns the number of recipients whose outcome you have not read yet.
+    #[must_use]
+    pub fn remaining(&self) -> usize {
+        self.names.len()
+    }
+}
+
+impl Stream for Answers {
+    type Item = (NodeName, Result<Bytes, RequestError>);
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let Some(ended) = ready!(self.requests.poll_join_next_with_id(cx)) else {
+            return Poll::Ready(None);
+        };
+        // A runtime that shuts down cancels its tasks.
+        let (id, outcome) = ended.unwrap_or_else(|error| (error.id(), Err(RequestError::Stopped)));
+        let name = self.names.remove(&id).expect("each task was spawned with a name");
+        Poll::Ready(Some((name, outcome)))
+    }
+}

@@ -1,0 +1,78 @@
+//! Queries: their recipients, their deadline and their concurrency.
+
+use std::time::Duration;
+
+use rumormill::Channel;
+use rumormill_tokio::simulation::simulate;
+use rumormill_tokio::{Cluster, Query, RequestError};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{HOSTS, MINUTE, SECOND, start_joined};
+
+const CHANNEL: Channel = Channel(1);
+
+fn answer_after(member: &Cluster, delay: Duration) {
+    let mut requests = member.serve(CHANNEL).unwrap();
+    tokio::spawn(async move {
+        while let Some(request) = requests.next().await {
+            sleep(delay).await;
+            request.reply("pong");
+        }
+    });
+}
+
+#[test]
+fn members_with_the_tag_answer_without_waiting_for_a_silent_one() {
+    simulate(0..2, async |sim| {
+        let [ada, bob, eve, _joe] = start_joined(&sim, ["ada", "bob", "eve", "joe"]).await;
+        for (member, delay) in [(&ada, SECOND), (&bob, SECOND), (&eve, Duration::ZERO)] {
+            member.set_tags([("role", "web")])?;
+            answer_after(member, delay);
+        }
+        sim.wait_until(MINUTE, || ada.members_with("role", "web").len() == 3).await;
+        sim.partition(&["bob"]);
+
+        let began = Instant::now();
+        let query = Query::new(CHANNEL, b"ping", 2 * SECOND).tag("role", "web");
+        assert_eq!(ada.query(query.clone().tag("rack", "7")).next().await, None);
+        let mut answers = ada.query(query);
+        assert_eq!(answers.remaining(), 3);
+        assert_eq!(answers.next().await, Some((eve.name(), Ok("pong".into()))));
+        assert!(began.elapsed() < SECOND);
+        assert_eq!(answers.next().await, Some((ada.name(), Ok("pong".into()))));
+        assert_eq!(answers.next().await, Some((bob.name(), Err(RequestError::TimedOut))));
+        assert_eq!(answers.next().await, None);
+        assert_eq!(began.elapsed().as_secs(), 2);
+        Ok(())
+    });
+}
+
+#[test]
+fn members_take_turns_until_the_deadline_although_nobody_reads() {
+    simulate(0..1, async |sim| {
+        let members = start_joined(&sim, HOSTS).await;
+        for member in &members {
+            answer_after(member, 2 * SECOND);
+        }
+        let mut answers = members[0].query(Query::new(CHANNEL, b"", 3 * SECOND).concurrency(1));
+        sleep(5 * SECOND).await;
+        for error in [None, Some(RequestError::TimedOut), Some(RequestError::NotAsked)] {
+            assert_eq!(answers.next().await.unwrap().1.err(), error);
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn a_dropped_query_asks_no_further_member() {
+    simulate(0..1, async |sim| {
+        let [ada, bob] = start_joined(&sim, ["ada", "bob"]).await;
+        answer_after(&ada, 2 * SECOND);
+        let mut requests = bob.serve(CHANNEL)?;
+        let answers = ada.query(Query::new(CHANNEL, b"", Duration::MAX).concurrency(0));
+        sleep(SECOND).await;
+        drop(answers);
+        assert!(timeout(5 * SECOND, requests.next()).await.is_err());
+        Ok(())
+    });
+}
