@@ -8,6 +8,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::io::{ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::sync::mpsc::{TryRecvError, channel};
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant as Clock};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -18,7 +19,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     member.call(|node, now| node.set_tags(now, [("role", "chat")]))?;
     member.call(|node, now| node.join(now, &seeds));
     let (typed, lines) = channel();
-    std::thread::spawn(move || std::io::stdin().lines().try_for_each(|line| typed.send(line)));
+    thread::spawn(move || std::io::stdin().lines().try_for_each(|line| typed.send(line)));
     loop {
         for fact in member.turn() {
             println!("{fact:?}");
@@ -41,14 +42,18 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
 
 /// Maximum time for which a turn waits for a datagram before it polls the streams.
 const MOMENT: Duration = Duration::from_millis(5);
-/// Timeout for connecting and writing. Both block the thread, so a slow peer delays everything else.
-const TIMEOUT: Duration = Duration::from_secs(1);
+/// Time after which the thread that opens a connection gives up.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A node with its sockets. It never waits for a peer, because a member that misses pings is declared dead.
 pub(crate) struct Member {
     node: Node,
     udp: UdpSocket,
     tcp: TcpListener,
-    streams: BTreeMap<StreamId, TcpStream>,
+    /// `std` can only connect by blocking, so each attempt has a thread.
+    dials: Vec<(StreamId, JoinHandle<std::io::Result<TcpStream>>)>,
+    /// The open streams, each with the bytes that its socket has not accepted yet.
+    streams: BTreeMap<StreamId, (TcpStream, Vec<u8>)>,
     start: Clock,
 }
 
@@ -68,7 +73,8 @@ impl Member {
         let (name, boot_epoch) = (NodeName::new(name)?, BootEpoch(u32::try_from(random() >> 32)?));
         let identity = Identity { name, addr, incarnation: Incarnation(1), boot_epoch };
         let node = Node::new(Instant::ZERO, identity, Params::quick(), rng_seed);
-        Ok(Self { node, udp: UdpSocket::bind(addr)?, tcp, streams: BTreeMap::new(), start })
+        let udp = UdpSocket::bind(addr)?;
+        Ok(Self { node, udp, tcp, dials: Vec::new(), streams: BTreeMap::new(), start })
     }
 
     /// Calls the node with the current time. The next turn performs the actions that result from the call.
@@ -83,18 +89,14 @@ impl Member {
             match self.node.poll_output(&mut buf) {
                 Output::Send { to, len } => drop(self.udp.send_to(&buf[..len], to)),
                 Output::Connect { stream, to } => {
-                    let tcp = TcpStream::connect_timeout(&to, TIMEOUT);
-                    let opened = tcp.map(|tcp| self.streams.insert(stream, tcp));
-                    self.on_stream(stream, opened.map(|_| StreamInput::Connected));
+                    let dial = move || TcpStream::connect_timeout(&to, CONNECT_TIMEOUT);
+                    self.dials.push((stream, thread::spawn(dial)));
                 }
-                Output::Write { stream, len } => {
-                    let written = self.streams.get(&stream).map_or(Ok(()), |mut tcp| {
-                        tcp.set_nonblocking(false).and(tcp.set_write_timeout(Some(TIMEOUT)))?;
-                        tcp.write_all(&buf[..len])
-                    });
-                    self.on_stream(stream, written.map(|()| StreamInput::Written));
+                Output::Write { stream, len } => self.write(stream, &buf[..len]),
+                Output::Close { stream } => {
+                    self.dials.retain(|(id, _)| *id != stream);
+                    self.streams.remove(&stream);
                 }
-                Output::Close { stream } => drop(self.streams.remove(&stream)),
                 Output::Event(event) => facts.push(event.fact),
                 Output::Timer(wake_at) => break wake_at,
             }
@@ -112,6 +114,20 @@ impl Member {
         let _ = self.call(|node, now| node.handle_stream(now, stream, input));
     }
 
+    /// Queues the bytes, and writes as much of the stream's queue as its socket accepts.
+    fn write(&mut self, stream: StreamId, bytes: &[u8]) {
+        let Some((tcp, unsent)) = self.streams.get_mut(&stream) else { return };
+        unsent.extend(bytes);
+        if unsent.is_empty() {
+            return;
+        }
+        match tcp.write(unsent).map(|len| drop(unsent.drain(..len))) {
+            Ok(()) if !unsent.is_empty() => {}
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+            written => self.on_stream(stream, written.map(|()| StreamInput::Written)),
+        }
+    }
+
     fn listen(&mut self, wait: Duration) {
         let mut buf = [0; 65_536];
         let _ = self.udp.set_read_timeout(Some(wait));
@@ -119,13 +135,24 @@ impl Member {
             let _ = self.call(|node, now| node.handle_packet(now, from, &buf[..len]));
         }
         if let Ok((tcp, from)) = self.tcp.accept()
+            && tcp.set_nonblocking(true).is_ok()
             && let Some(stream) = self.call(|node, now| node.handle_accept(now, from))
         {
-            self.streams.insert(stream, tcp);
+            self.streams.insert(stream, (tcp, Vec::new()));
+        }
+        while let Some(index) = self.dials.iter().position(|(_, dial)| dial.is_finished()) {
+            let (stream, dial) = self.dials.swap_remove(index);
+            let opened = dial.join().expect("connecting does not panic").and_then(|tcp| {
+                tcp.set_nonblocking(true)?;
+                self.streams.insert(stream, (tcp, Vec::new()));
+                Ok(StreamInput::Connected)
+            });
+            self.on_stream(stream, opened);
         }
         for stream in self.streams.keys().copied().collect::<Vec<_>>() {
-            let mut tcp = &self.streams[&stream];
-            let input = match tcp.set_nonblocking(true).and_then(|()| tcp.read(&mut buf)) {
+            self.write(stream, &[]);
+            let Some((tcp, _)) = self.streams.get_mut(&stream) else { continue };
+            let input = match tcp.read(&mut buf) {
                 Ok(0) => Ok(StreamInput::Closed),
                 Ok(len) => Ok(StreamInput::Bytes(&buf[..len])),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => continue,

@@ -109,3 +109,20 @@ fn a_member_on_std_sockets_can_be_a_seed() {
     });
     pair.wait("each sees the other", |pair| pair.states().iter().all(Option::is_some));
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_member_on_std_sockets_does_not_wait_for_a_silent_seed() {
+    // Linux ignores attempts to connect while a listener's queue is full, like a machine that is switched off.
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    socket2::SockRef::from(&silent).listen(0).unwrap();
+    let silent_addr = silent.local_addr().unwrap();
+    let _queued = std::net::TcpStream::connect_timeout(&silent_addr, Duration::from_secs(1));
+
+    let mut pair = Pair::new();
+    let seeds = [silent_addr, pair.ours.local_addr(pair.key)];
+    pair.theirs.call(|node, now| node.join(now, &seeds));
+    pair.wait("each sees the other", |pair| pair.states().iter().all(Option::is_some));
+    let has_waited = pair.std_events.iter().any(|it| matches!(it, EventKind::SeedFailed { .. }));
+    assert!(!has_waited, "the member joined only after it had given up on the silent seed");
+}
