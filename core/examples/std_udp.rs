@@ -1,8 +1,8 @@
 //! A chat member that uses only the sockets of `std`. Start it with the arguments NAME ADDR [SEED]...
 //! It joins through the seeds, broadcasts each line that you type, prints all events, and leaves at the end of input.
 
-use rumormill::{BootEpoch, EventKind, Identity, Incarnation, Instant, Node, NodeName};
 use rumormill::{Channel, Output, Params, StreamId, StreamInput};
+use rumormill::{EventKind, Identity, Instant, Node, NodeName};
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::io::{ErrorKind, Read, Write};
@@ -68,10 +68,10 @@ impl Member {
             return Err(format!("others cannot send to {addr}: say an address of this host").into());
         }
         // The operating system seeds the hashers of `std`, so they provide randomness without another crate.
-        let random = || RandomState::new().hash_one(addr);
-        let rng_seed = std::array::from_fn(|_| random().to_le_bytes()[0]);
-        let (name, boot_epoch) = (NodeName::new(name)?, BootEpoch(u32::try_from(random() >> 32)?));
-        let identity = Identity { name, addr, incarnation: Incarnation(1), boot_epoch };
+        let random_byte = |_| RandomState::new().hash_one(addr).to_le_bytes()[0];
+        let rng_seed = std::array::from_fn(random_byte);
+        let identity =
+            Identity::fresh(NodeName::new(name)?, addr, std::array::from_fn(random_byte));
         let node = Node::new(Instant::ZERO, identity, Params::quick(), rng_seed);
         let udp = UdpSocket::bind(addr)?;
         Ok(Self { node, udp, tcp, dials: Vec::new(), streams: BTreeMap::new(), start })

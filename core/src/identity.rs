@@ -238,7 +238,7 @@ impl fmt::Display for AskId {
     }
 }
 
-/// Name, address and incarnation of a node.
+/// Name, address and incarnation of a node. Create it with [`fresh`](Self::fresh).
 #[derive(Clone, Debug)]
 pub struct Identity {
     /// The node's name. It must be unique in the cluster, and should stay the same across restarts.
@@ -256,6 +256,26 @@ pub struct Identity {
     pub incarnation: Incarnation,
     /// A number that must differ at every start, or broadcasts are lost. See [`BootEpoch`].
     pub boot_epoch: BootEpoch,
+}
+
+impl Identity {
+    /// Creates the identity for one start of a node that others reach at [`addr`](Self::addr).
+    ///
+    /// Take `random` from the operating system at every start, because it becomes the [`BootEpoch`]. Other members see
+    /// these bytes, so do not copy them from the node's secret seed.
+    ///
+    /// ```
+    /// # use rumormill::{Identity, NodeName};
+    /// # let random = [1, 2, 3, 4];
+    /// let identity = Identity::fresh(NodeName::new("ada")?, "192.0.2.7:7946".parse()?, random);
+    /// # assert_eq!((identity.incarnation.0, identity.boot_epoch.0), (1, 0x0102_0304));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    #[must_use]
+    pub const fn fresh(name: NodeName, addr: SocketAddr, random: [u8; 4]) -> Self {
+        let boot_epoch = BootEpoch(u32::from_be_bytes(random));
+        Self { name, addr, incarnation: Incarnation(1), boot_epoch }
+    }
 }
 
 #[cfg(test)]

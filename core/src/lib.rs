@@ -124,8 +124,8 @@
 //! node deterministic, the workspace's lints forbid clocks, other sources of randomness, and iteration over hash
 //! tables.
 //!
-//! A real node needs a new seed from the operating system, and a new [`BootEpoch`], at each start. A repeated seed
-//! breaks the encryption, and a repeated epoch causes lost broadcasts.
+//! A real node needs a new seed from the operating system, and an [`Identity::fresh`], at each start. A repeated seed
+//! breaks the encryption, and a repeated [`BootEpoch`] causes lost broadcasts.
 //!
 //! # Serde
 //!
