@@ -65,6 +65,12 @@ def prune_item(index: Json, item: Json) -> None:
         inner["is_crate"] = False
 
 
+def reveal_former_name(item: Json) -> None:
+    """Keeps a re-export under a former name in the checked API, although the documentation no longer shows it."""
+    if "use" in item["inner"] and (item["docs"] or "").startswith("Former name of "):
+        item["attrs"] = [it for it in item["attrs"] if "#[doc(hidden)]" not in json.dumps(it)]
+
+
 class Linker:
     """Links rustdoc's JSON of several crates into that of one crate.
 
@@ -119,6 +125,7 @@ class Linker:
         index = self.crates[name]["index"]
         item = index[old]
         prune_item(index, item)
+        reveal_former_name(item)
         # Only `pub` matters, and `pub(in path)` would refer to a module that is left out.
         visibility = item["visibility"] if isinstance(item["visibility"], str) else "crate"
         inner = self.renumber(name, item["inner"])

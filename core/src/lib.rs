@@ -78,8 +78,8 @@
 //! The second promise has a known exception.
 //! A slow or lossy member can delay the others for some seconds, mostly on narrow links.
 //!
-//! Trees and mode `classic` promise less. They have backpressure, and never deliver a burst twice, but they do not
-//! report losses.
+//! Trees and mode `classic` promise less. They have backpressure, and never deliver a burst twice, but trees report
+//! only some losses, and mode `classic` reports none.
 //! A member that uses mode `classic` or runs memberlist gets separate copies, and can miss a broadcast without notice.
 //!
 //! # The contract
@@ -202,10 +202,10 @@ mod watch;
 pub mod wire;
 
 /// Former name of [`EventKind`].
-#[doc(no_inline)]
+#[doc(hidden)]
 pub use EventKind as Fact;
 /// Former name of [`TreeControl`].
-#[doc(no_inline)]
+#[doc(hidden)]
 pub use TreeControl as Said;
 pub use broadcast::epidemic::{Epidemic, Exchange, Stop};
 pub use broadcast::rumor::{RumorId, ShortId};

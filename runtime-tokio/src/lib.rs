@@ -91,6 +91,8 @@
 //! The message of a [`StartError`] explains how to fix the problem. Its `Debug` output is the same message, so `main`
 //! can simply return the error. After the start, network errors are logged with `tracing` and never stop a member.
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
 mod backpressure;
 pub mod blocking;
 mod cluster;
@@ -124,11 +126,13 @@ mod watch;
 
 /// Former name of [`GroupEvent`].
 // A type alias could be deprecated, but variants cannot be imported through one.
-#[doc(no_inline)]
+#[doc(hidden)]
 pub use GroupEvent as Heard;
 #[doc(no_inline)]
 pub use bytes::Bytes;
 pub use cluster::Cluster;
+/// Former name of [`ElectionMethod`].
+#[doc(hidden)]
 #[allow(deprecated, reason = "programs of earlier versions use it")]
 pub use election::Electorate;
 pub use election::{Election, ElectionMethod};

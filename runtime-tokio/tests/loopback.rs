@@ -8,6 +8,8 @@ mod addresses;
 mod backpressure;
 #[path = "loopback/direct.rs"]
 mod direct;
+#[path = "loopback/former_names.rs"]
+mod former_names;
 #[path = "loopback/groups.rs"]
 mod groups;
 #[path = "loopback/keys.rs"]

@@ -24,9 +24,11 @@ pub mod multicast;
 pub mod votes;
 
 /// Former name of [`driver`].
-#[doc(no_inline)]
+#[doc(hidden)]
 pub use driver as seat;
 pub use driver::MachineDriver;
+/// Former name of [`MachineDriver`].
+#[doc(hidden)]
 #[allow(deprecated, reason = "programs of earlier versions use it")]
 pub use driver::Seat;
 pub use machine::{Machine, Output, Peer};

@@ -1,5 +1,7 @@
 //! A replicated key-value store as a state machine: it has no socket, clock, thread or file.
 //!
+//! The package is called `rumormill-store`, but you import it as `kv_store`, as in `use kv_store::Store`.
+//!
 //! Every node holds all keys. A [`Store`] is one node's copy, and a [`Replica`] adds the anti-entropy protocol that
 //! synchronizes the copies. The modules use these terms:
 //!

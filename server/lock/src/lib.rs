@@ -37,6 +37,8 @@
 //! With the feature `tls`, an address may begin with `https://`, as the tag of a server with TLS does. The client then
 //! trusts the authorities of the system. `Client::with_tls` takes other authorities and a client certificate.
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
 pub mod blocking;
 mod client;
 mod clock;

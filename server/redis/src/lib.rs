@@ -12,6 +12,8 @@
 //! | [`data`] | the data types as a deterministic state machine |
 //! | `scripts` | `EVAL` and `FCALL`, with the feature of this name |
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
 pub mod access;
 pub mod clients;
 pub mod commands;
