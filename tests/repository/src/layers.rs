@@ -156,3 +156,24 @@ fn the_fuzz_targets_of_the_core_need_only_the_core() {
     let names: Vec<_> = required.map(|dependency| text(&dependency["name"])).collect();
     assert_eq!(names, ["rumormill"]);
 }
+
+#[test]
+fn a_package_has_no_planted_bug_and_no_test_that_needs_a_file_outside_it() {
+    // Only the packages that can be published have a page on docs.rs.
+    for package in PACKAGES.iter().filter(|package| package["documentation"].is_string()) {
+        let manifest = Path::new(text(&package["manifest_path"]));
+        let mut cargo = Command::new(env!("CARGO"));
+        cargo.args(["package", "--list", "--allow-dirty", "--exclude-lockfile", "--manifest-path"]);
+        let output = cargo.arg(manifest).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        for file in String::from_utf8(output.stdout).unwrap().lines() {
+            let path = manifest.with_file_name(file);
+            assert!(!file.ends_with(".patch"), "exclude {} from its package", path.display());
+            if file.starts_with("tests/") && file.ends_with(".rs") {
+                let source = std::fs::read_to_string(&path).unwrap();
+                let reaches_out = source.contains("../../") || source.contains("\"..\"");
+                assert!(!reaches_out, "exclude {} from its package", path.display());
+            }
+        }
+    }
+}

@@ -56,10 +56,15 @@ mod tests {
 
     #[test]
     fn a_module_name_that_two_packages_share_leads_to_the_package_of_the_test() {
-        let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        let workspace = std::env::temp_dir().join(format!("sim-home-{}", std::process::id()));
+        for module in ["core/tests/relays", "runtime-sim/tests/relays"] {
+            std::fs::create_dir_all(workspace.join(module)).unwrap();
+        }
+        std::fs::write(workspace.join("runtime-sim/tests/relays/contract.rs"), "").unwrap();
         let package = |test| TargetCrate::Core.package_of(&workspace, test)[1];
         assert_eq!(package("relays::a_test"), "rumormill");
         assert_eq!(package("relays::contract::a_test"), "rumormill-sim");
         assert_eq!(package("lib::relays::contract::a_test"), "rumormill");
+        std::fs::remove_dir_all(&workspace).unwrap();
     }
 }
