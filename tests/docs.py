@@ -52,9 +52,7 @@ ELSEWHERE = [
     ("docs/how-to/experiment.md#run-a-topology-by-hand", r"^kv-demo topology|kv-demo node --config cube|^curl", "tests/two_hosts.sh"),
     ("docs/validation.md", r"-- fields", "runtime-sim/tests/fields.rs"),
     ("docs/hacking.md", r"^cargo (test|quick|build)|^runtime-mio/tests/|^tests/crash.py|sim (mutants|explore)", ".ci/run"),
-    ("docs/hacking.md", r"^mdbook build", "tests/book.py"),
     ("docs/hacking.md", r"^cd fuzz|^mkdir -p found|fuzz run", ".ci/run"),
-    ("docs/how-to/nodes.md#two-machines", r"^kv-demo node|^curl", "tests/two_hosts.sh"),
     ("docs/how-to/migrating.md", r"^kv-demo import", "tests/redis/import.py"),
 ]
 
@@ -460,12 +458,13 @@ def operating(m):
 
     m.start("kv-demo node")
     m.type("how-to/store.md#read-and-write-keys", shows={"kv get": "green", "kv list": "config/color", "kv watch": "green"})
-    m.type("how-to/store.md#use-the-output-in-a-script", shows={"kv get": '"value":"green"', "kv delete": '"deleted"'})
+    for words, output in re.findall(r"^\| `(kv .+)` \| `({.+})` \|$", (ROOT / "docs/reference/commands.md").read_text(), re.M):
+        m.run(f"kv-demo {words} --format json", re.escape(output))
     m.run("kv-demo cell --name s1 --expect 1 --data-dir s1 --bind 127.0.0.1:7948 --join 127.0.0.1:7946 &")
     m.run("until curl -sf -X PUT http://127.0.0.1:30500/v1/kv/ready; do sleep 0.2; done")
     m.type("how-to/store.md#choose-a-store", shows={"kv get": "postgres"})
-    m.type("how-to/store.md#choose-an-address", shows={"members": "s1", "cell status": "leads"})
-    m.run("unset KV_DEMO_ADDR")
+    for words, output in (("members", "s1"), ("lock jobs/report -- true", ""), ("cell status", "leads")):
+        m.run(f"KV_DEMO_ADDR=127.0.0.1:30500 kv-demo {words}", output)
     m.stop()
 
     server, *clients = section("reference/node-http.md#http")

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The walk of docs/how-to/nodes.md between two hosts, of which one gets another address meanwhile. They are two
+# A cluster on two hosts, of which one gets another address meanwhile. They are two
 # network namespaces that this script makes and removes. Needs root and iproute2; without them it says so and
 # exits with 77, unless RUMORMILL_REQUIRE_HOSTS=1 makes that a failure.
 #
