@@ -458,7 +458,7 @@ def operating(m):
 
     m.start("kv-demo node")
     m.type("how-to/store.md#read-and-write-keys", shows={"kv get": "green", "kv list": "config/color", "kv watch": "green"})
-    for words, output in re.findall(r"^\| `(kv .+)` \| `({.+})` \|$", (ROOT / "docs/reference/commands.md").read_text(), re.M):
+    for words, output in re.findall(r"^\| `(kv .+)` \| `({.+})` \|$", (ROOT / "docs/reference/clients.md").read_text(), re.M):
         m.run(f"kv-demo {words} --format json", re.escape(output))
     m.run("kv-demo cell --name s1 --expect 1 --data-dir s1 --bind 127.0.0.1:7948 --join 127.0.0.1:7946 &")
     m.run("until curl -sf -X PUT http://127.0.0.1:30500/v1/kv/ready; do sleep 0.2; done")

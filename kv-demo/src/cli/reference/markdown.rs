@@ -21,54 +21,6 @@ Packages install the program under two names, `kv-demo` and `rumormill`, and bot
 variable that begins with `KV_DEMO_` also works with the prefix `RUMORMILL_`.
 ";
 
-/// Rules that hold for all client commands.
-const CLIENT_RULES: &str = r#"
-## Addresses
-
-Every client command takes its address from `--http HOST:PORT`, or else from the variable `KV_DEMO_ADDR`. The default is
-`127.0.0.1:30500`, the HTTP port of a local node. For `lock` and `cell`, the default is `127.0.0.1:8500`, the HTTP port
-of a local server of a cell. `chat` does not read the variable, so give that command its addresses in `--cell`.
-
-A node's address serves every command, because a node forwards requests to the cell. So set the variable once on each
-machine.
-
-| commands | at a node | at a cell's server |
-|---|---|---|
-| `members`, `watch`, `rtt`, `doctor`, `keys` | work | work |
-| `top` | shows the node | shows the cell |
-| `lock`, `cell status` and the other `cell` commands, `chat --cell`, `kv --store cell` | are forwarded to the cell | work |
-| `kv --store node`, `services`, `service`, `run`, `leader`, `join`, `leave`, `forget`, `backup` | work | fail, and name the address to use |
-
-A node forwards your own token, so the cell grants you the same rights as it would directly. A lock that you take
-through a node [depends on that node](../how-to/cells.md#run-something-under-a-lock).
-
-The address may be a list that is separated by commas. A command then uses a server that answers, with two exceptions:
-
-- `service`, `run`, `join`, `leave`, `forget` and `keys` change one particular member, so they reject a list. So does
-  `backup`.
-- `kv` without `--store` uses the cell's store if a cell's server answers, and the nodes' store only if nodes answer at
-  all addresses. In any other case `kv` asks for `--store`, because a silent address might belong to a cell's server.
-
-If you give no address and no node runs on your machine, `members`, `watch`, `rtt` and `top` use a local server of a
-cell, and say so on standard error. All other commands only name the port that answers. They never switch to that port,
-because they could then write to a store or take a lock in a cell that you did not mean.
-
-## Output for scripts
-
-Every client command takes `--format json`. For `kv`, each result is one line that names the store:
-
-| command | output |
-|---|---|
-| `kv put config/color green` | `{"store":"node","stored":"config/color"}` |
-| `kv get config/color` | `{"key":"config/color","store":"node","value":"green"}` |
-| `kv list config/` | `{"keys":["config/color"],"store":"node"}` |
-| `kv delete config/color` | `{"deleted":"config/color","store":"node"}` |
-
-A value that is not UTF-8 appears as `value_base64` instead of `value`. `watch` prints the same object as `get`, with a
-`value` of `null` while the key does not exist. `delete --recurse` prints `deleted_prefix` instead of `deleted`. Errors
-are always plain text on standard error.
-"#;
-
 /// Flags that are described only once, each with a command that has the usual description.
 const COMMON_FLAGS: [(&str, &str); 4] =
     [("format", "members"), ("config", "lock"), ("datacenter", "lock"), ("store", "kv")];
@@ -147,16 +99,18 @@ pub(super) fn commands(all: &Command) -> String {
         let (name, about) = (command.get_name(), inline(&text::sentence(&text::about(command))));
         page += &format!("| [`{name}`](#kv-demo-{name}) | {about} |\n");
     }
-    page += CLIENT_RULES;
     page += "\n## Common flags\n\nEach command below names those of these flags that it accepts.\n\n\
-             - `--http <HOST:PORT,...>`: The [address](#addresses) of a node or of a cell's server.\n";
+             - `--http <HOST:PORT,...>`: The [address](clients.md#addresses) of a node or of a cell's server.\n";
     let common = COMMON_FLAGS.map(|(long, command)| {
         let mut flags = text::flags(all.find_subcommand(command).unwrap());
         flags.find(|flag| flag.get_long() == Some(long)).unwrap()
     });
     page.extend(common.map(full_item));
-    let mut sections =
-        Sections { common: common.map(FlagText::new).into(), described: BTreeMap::new() };
+    let mut sections = Sections {
+        common: common.map(FlagText::new).into(),
+        node_flags: text::flags(all.find_subcommand("node").unwrap()).map(FlagText::new).collect(),
+        described: BTreeMap::new(),
+    };
     page += "\n## Connection flags\n\nEvery command that sends requests to a node or a cell accepts these flags.\n\n";
     let members = all.find_subcommand("members").unwrap();
     page.extend(text::flags(members).filter(|flag| is_connection_flag(flag)).map(full_item));
@@ -173,6 +127,8 @@ pub(super) fn commands(all: &Command) -> String {
 /// Writer of the commands' sections, which links to a text instead of repeating the text.
 struct Sections {
     common: Vec<FlagText>,
+    /// The flags of a node, which the configuration reference describes.
+    node_flags: Vec<FlagText>,
     /// Lists of values that have been described, each with the command in whose section it stands.
     described: BTreeMap<Vec<(String, String)>, String>,
 }
@@ -199,12 +155,20 @@ impl Sections {
 
     fn list_flags(&mut self, command: &Command) -> String {
         let (mut list, mut shared) = (String::new(), Vec::new());
+        let mut of_nodes = Vec::new();
         for flag in text::flags(command).filter(|flag| !is_connection_flag(flag)) {
             let text = FlagText::new(flag);
             match flag.get_long().filter(|_| self.is_common(&text)) {
                 Some(long) => shared.push(format!("`--{long}`")),
+                // An experiment passes these flags on to its nodes.
+                None if command.get_name() == "experiment" && self.is_node_flag(&text) => {
+                    of_nodes.push(format!("`--{}`", flag.get_long().unwrap()));
+                }
                 None => list += &self.item(command.get_bin_name().unwrap(), text),
             }
+        }
+        if !of_nodes.is_empty() {
+            list += &format!("- [As for a node](configuration.md): {}.\n", of_nodes.join(", "));
         }
         if text::flags(command).any(is_connection_flag) {
             shared.push("[connection flags](#connection-flags)".to_owned());
@@ -213,6 +177,14 @@ impl Sections {
             list += &format!("- [Common flags](#common-flags): {}.\n", shared.join(", "));
         }
         list
+    }
+
+    fn is_node_flag(&self, flag: &FlagText) -> bool {
+        self.node_flags.iter().any(|it| {
+            it.label == flag.label
+                && it.description == flag.description
+                && it.default == flag.default
+        })
     }
 
     fn is_common(&self, flag: &FlagText) -> bool {
