@@ -108,3 +108,9 @@ fn a_narrow_line_to_several_sites_is_not_taken_for_a_slow_uplink() {
     assert!(Trial::draw_sites(seed).to_string().contains("one out of each site"));
     run_sites(seed).unwrap();
 }
+
+#[test]
+#[ignore = "a known limit: the payload overfills the line, and members are suspected"]
+fn a_large_payload_on_a_very_narrow_line_gets_nobody_suspected() {
+    run_sites(2153).unwrap();
+}

@@ -59,3 +59,9 @@ fn names_are_unique_and_every_field_names_its_report() {
         assert!(matches!(number, Some(Ok(_))), "`{report}` names no project and issue");
     }
 }
+
+#[test]
+#[ignore = "a known limit: this seed gives 201 %, and the bar is 200 %"]
+fn one_way_holds_with_its_worst_known_seed() {
+    assert!(Field::named("one-way").unwrap().run(1039).holds());
+}
