@@ -27,9 +27,10 @@
 //! | export metrics | [`Cluster::figures`] |
 //! | announce a service, and follow its instances | [`Cluster::set_tags`], [`Cluster::watch`] |
 //! | send a message to all members, and receive it | [`Cluster::broadcast`], [`Cluster::events`] |
+//! | ask all members with a tag | [`Cluster::query`] |
 //! | send messages to one member, and learn whether they arrived | [`Cluster::send`] |
 //! | ask one member and await its answer | [`Cluster::request`], [`Cluster::serve`] |
-//! | set an encryption key, a label or a timeout | [`NodeOptions::configure`] |
+//! | set an encryption key, a label, or the timings for a WAN | [`NodeOptions::builder`] |
 //! | see warnings | install a subscriber of `tracing`, such as `tracing_subscriber::fmt::init()` |
 //!
 //! [The notice board](tutorial) is a worked example of a program with its own protocol. It covers broadcasts, state
@@ -42,7 +43,7 @@
 //!
 //! # Key rotation
 //!
-//! Members with a key in [`Config::keyring`](rumormill::Config::keyring) encrypt all traffic. [`Cluster::keys`] changes
+//! Members with a [key](NodeOptionsBuilder::key) encrypt all traffic. [`Cluster::keys`] changes
 //! the key of all running members with a single call.
 //!
 //! # Testing your service
@@ -53,8 +54,7 @@
 //! # Everything else
 //!
 //! [`Cluster::call`] gives access to the whole interface of the [`Node`](rumormill::Node): failed members, round-trip
-//! times, datagrams to a single member, state for members that join later. [`Config`](rumormill::Config) has the
-//! parameters and the encryption keys.
+//! times, datagrams to a single member, state for members that join later.
 //!
 //! # Futures in `select!`
 //!
@@ -92,6 +92,8 @@
 //! The message of a [`StartError`] explains how to fix the problem. Its `Debug` output is the same message, so `main`
 //! can simply return the error. After the start, network errors are logged with `tracing` and never stop a member.
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
 mod backpressure;
 pub mod blocking;
 mod cluster;
@@ -107,6 +109,7 @@ mod leave;
 mod map;
 mod multicast;
 mod participation;
+mod query;
 mod receipts;
 mod replays;
 mod request;
@@ -124,11 +127,13 @@ mod watch;
 
 /// Former name of [`GroupEvent`].
 // A type alias could be deprecated, but variants cannot be imported through one.
-#[doc(no_inline)]
+#[doc(hidden)]
 pub use GroupEvent as Heard;
 #[doc(no_inline)]
 pub use bytes::Bytes;
 pub use cluster::Cluster;
+/// Former name of [`ElectionMethod`].
+#[doc(hidden)]
 #[allow(deprecated, reason = "programs of earlier versions use it")]
 pub use election::Electorate;
 pub use election::{Election, ElectionMethod};
@@ -139,6 +144,7 @@ pub use leave::LeaveError;
 pub use map::{HandoffError, MAP_BYTES_MAX, Map, MapError, MapWatch};
 pub use multicast::{FlushError, Group, GroupEvent};
 pub use participation::ParticipationError;
+pub use query::{Answers, Query};
 pub use receipts::Receipt;
 pub use request::{AlreadyServed, Request, RequestError, Requests};
 pub use rumormill;
@@ -146,7 +152,7 @@ pub use rumormill;
 pub use rumormill::OwnedMember as Member;
 pub use rumormill_group;
 #[doc(inline)]
-pub use rumormill_mio::{ExtraOptions, NodeOptions, StartError, resolve};
+pub use rumormill_mio::{ExtraOptions, NodeOptions, NodeOptionsBuilder, StartError, resolve};
 pub use transport::Transport;
 pub use watch::Watch;
 

@@ -27,9 +27,11 @@ mod map_tombstones;
 mod membership;
 mod mixed_traffic;
 mod own_metadata;
+mod queries;
 mod requests;
 mod rotation;
 mod service;
+mod settings;
 
 use std::ops::Range;
 use std::time::Duration;
