@@ -63,7 +63,7 @@ fn each_missed_broadcast_of_a_bundle_is_counted() {
     cast.part(&[2], &[0, 1], Link::Cut);
     write(&mut cast, 3, &[16; 100]);
     cast.run(60 * SECOND);
-    cast.part(&[2], &[0, 1], Link::OPEN);
+    cast.part(&[2], &[0, 1], Link::Open);
     cast.run(60 * SECOND);
     assert_eq!([1, 2].map(|index| cast.node(index).stats().rumors_missed), [0, 300]);
 }
@@ -93,7 +93,7 @@ fn bursts_arrive_whole_and_once_when_a_fast_network_turns_bad() {
         cast.say_at_once(0, lens.map(|len| (Channel(*rng.pick(&[0, 1, 2])), len)));
         cast.say_long(0, CHANNEL, 70_000);
         cast.run(SECOND);
-        cast.part(&[1], &Vec::from_iter(0..cast.size()), Link::OPEN);
+        cast.part(&[1], &Vec::from_iter(0..cast.size()), Link::Open);
         let said = write(&mut cast, 10, &lens);
         assert_delivered(&mut cast, 20 * SECOND, 0..said.end);
     }
