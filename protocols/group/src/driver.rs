@@ -13,7 +13,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use rumormill::{
     BootEpoch, BroadcastError, Channel, Delivery, Event, EventKind, Instant, Member, MemberState,
-    MessageId, Node, NodeName, RumorId, SendError, ShortId,
+    MessageId, Node, NodeName, RumorId, SendError, ShortId, TrafficClass,
 };
 
 use crate::codec::{Malformed, Reader, Write as _};
@@ -32,7 +32,7 @@ pub const GROUP_LEN_MAX: usize = 64;
 const TRANSIT_STEP_LEN: usize = 4 << 10;
 const TRANSIT_STEP: Duration = Duration::from_millis(250);
 
-/// A long broadcast of the machine that gossip may still be delivering.
+/// A broadcast of the machine that gossip may still be delivering.
 struct Transit {
     id: RumorId,
     /// The machine's number for the broadcast.
@@ -405,6 +405,8 @@ impl<M: Machine> MachineDriver<M> {
     fn broadcast(&mut self, node: &mut Node, now: Instant, body: &Bytes) {
         let frame = self.frame(body);
         let steps = u32::try_from(frame.len() / TRANSIT_STEP_LEN).unwrap_or(u32::MAX);
+        // Behind the application's backlog, the repetition of a short message would overtake the writes that it may announce.
+        let steps = steps.max(node.is_backlogged_for(TrafficClass::Ordinary).into());
         match node.broadcast(now, self.channel, &frame) {
             Ok(id) if steps > 0 && node.is_in_transit(&id) => {
                 if let Some(number) = self.machine.identify_broadcast(body) {

@@ -208,12 +208,12 @@ impl Forwarder {
 
     /// Returns the turn for a piece of `len` bytes. On a fast link, consecutive pieces share a turn and so take the same
     /// path, which lets them share datagrams and system calls.
-    fn take_turn(&mut self, len: usize) -> usize {
+    fn take_turn(&mut self, cx: &Context, len: usize) -> usize {
         self.turn_bytes += len;
         if self.turn_bytes > self.shorten_run(self.transport.bbr().quantum()) {
             self.turn_bytes = len;
             self.turn = self.turn.wrapping_add(1);
-            self.zone_of_turn = self.choose_zone(len);
+            self.zone_of_turn = self.choose_zone(cx, len);
         }
         self.turn as usize
     }
@@ -232,10 +232,13 @@ impl Forwarder {
         if self.transport.has_fast_uplink() && train >= 4 * datagram { train } else { datagram }
     }
 
-    fn choose_zone(&self, len: usize) -> Option<u8> {
+    fn choose_zone(&mut self, cx: &Context, len: usize) -> Option<u8> {
         let neighbor = self.layout.member_of(self.my_region, 0).filter(|_| self.lacks_delegates)?;
         let zones = self.regions.iter().map(|&(region, _)| region);
-        self.zone_loads.choose(zones, len, |zone| self.transport.peers.is_line_late(zone, neighbor))
+        if zones.clone().any(|zone| self.transport.peers.is_line_late(zone, neighbor)) {
+            self.zone_loads.pause(cx.now);
+        }
+        self.zone_loads.choose(cx.now, zones, len)
     }
 
     // ── Planning ────────────────────────────────────────────────────────────────────────────────
@@ -280,7 +283,7 @@ impl Forwarder {
             Scope::Span(span) | Scope::Detour(span) => span,
             Scope::Cluster => {
                 // The farthest region is served first, because its copy determines the total latency.
-                let turn = self.take_turn(len);
+                let turn = self.take_turn(cx, len);
                 let others =
                     self.regions.iter().rev().filter(|(region, _)| *region != self.my_region);
                 plan.spans.extend(
@@ -577,7 +580,7 @@ impl Forwarder {
             self.fitness(cx, table, member) == Fitness::Good && !self.transport.is_blocked(member)
         };
         // Too few local delegates slow this node down before they report that they are busy.
-        let needs_help = self.lacks_delegates && self.transport.bbr().is_full();
+        let needs_help = self.zone_of_turn.is_some() && self.transport.bbr().is_full();
         let may_stay_local =
             self.transport.lines.has_nearer_members && regions <= FLAT_MAX && !needs_help;
         let local = may_stay_local.then(|| self.choose_nearby(cx, table, 1, failed));
@@ -674,7 +677,7 @@ impl Forwarder {
                 Outcome::Failed(task) => {
                     let duty = task.duty;
                     // The copies of a burst often fail together. Without a new turn, one relay would get all of them.
-                    self.take_turn(task.fragment.wire_len());
+                    self.take_turn(cx, task.fragment.wire_len());
                     self.dispatch(cx, table, Task { failures: task.failures + 1, ..task });
                     self.end_task(cx, duty);
                 }

@@ -17,50 +17,63 @@ use crate::time::Instant;
 /// Time after which the delay of an idle zone is forgotten, so that a zone that was slow gets another try.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(10);
 
+/// Time for which no zone helps after a line was full.
+const PAUSE: Duration = Duration::from_secs(30);
+
 #[derive(Clone, Copy, Debug, Default)]
 struct Load {
     unfinished_bytes: usize,
+    finished_bytes: usize,
     /// The smoothed time that a piece needs to reach the whole cluster. A longer sample replaces the average at once.
-    delay: Option<Duration>,
+    delay: Duration,
     finished_at: Instant,
 }
 
 /// The pieces that this node has delegated into each region.
 #[derive(Debug, Default)]
-pub(super) struct ZoneLoads(BTreeMap<u8, Load>);
+pub(super) struct ZoneLoads {
+    by_region: BTreeMap<u8, Load>,
+    paused_until: Instant,
+}
 
 impl ZoneLoads {
     pub(super) fn on_delegated(&mut self, region: u8, len: usize) {
-        self.0.entry(region).or_default().unfinished_bytes += len;
+        self.by_region.entry(region).or_default().unfinished_bytes += len;
     }
 
     pub(super) fn on_finished(&mut self, now: Instant, region: u8, len: usize, took: Duration) {
-        let load = self.0.entry(region).or_default();
+        let load = self.by_region.entry(region).or_default();
         load.unfinished_bytes -= len;
-        load.delay = Some(smooth(load.delay.unwrap_or(took), took, 8).max(took));
+        load.delay = smooth(load.delay, took, 8).max(took);
+        load.finished_bytes = load.finished_bytes.saturating_add(len);
         load.finished_at = now;
+    }
+
+    /// Ends the help because a line is full. The acks for the pieces of all zones cross that line, so choosing another zone would not
+    /// relieve it.
+    pub(super) fn pause(&mut self, now: Instant) {
+        self.paused_until = now + PAUSE;
     }
 
     /// Returns the region that should finish a further piece of `len` bytes soonest. Among equals, the first one wins.
     pub(super) fn choose(
         &self,
+        now: Instant,
         regions: impl Iterator<Item = u8>,
         len: usize,
-        has_late_acks: impl Fn(u8) -> bool,
     ) -> Option<u8> {
-        regions.min_by_key(|region| match self.0.get(region) {
-            // An unmeasured zone gets one try, and nothing more until that try has finished.
-            None => 0,
-            Some(Load { delay: None, .. }) => u128::MAX,
-            // A full line out of one zone also delays the acks for the pieces of all others, so the delays cannot single it out.
-            Some(_) if has_late_acks(*region) => u128::MAX,
-            Some(Load { delay: Some(delay), unfinished_bytes, .. }) => {
-                delay.as_micros() * (unfinished_bytes + len) as u128
+        regions.filter(|_| now >= self.paused_until).min_by_key(|region| {
+            let load = self.by_region.get(region).copied().unwrap_or_default();
+            // As in TCP's slow start, a zone gets no more than it has finished. A narrow line thus shows before it is flooded.
+            if load.unfinished_bytes > load.finished_bytes {
+                return u128::MAX;
             }
+            load.delay.as_micros() * (load.unfinished_bytes + len) as u128
         })
     }
 
     pub(super) fn expire(&mut self, now: Instant) {
-        self.0.retain(|_, it| it.unfinished_bytes > 0 || now < it.finished_at + FORGOTTEN_AFTER);
+        self.by_region
+            .retain(|_, it| it.unfinished_bytes > 0 || now < it.finished_at + FORGOTTEN_AFTER);
     }
 }
