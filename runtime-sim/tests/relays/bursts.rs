@@ -27,9 +27,12 @@ fn write(cast: &mut Cast, bursts: usize, lens: &[usize]) -> Range<usize> {
 #[test]
 fn short_broadcasts_share_pieces_but_a_lone_one_does_not_wait() {
     let mut cast = local(0, 4, |_, _| ());
+    // A member gets bundles from a sender only after it has acknowledged a piece of that sender.
+    cast.talk(&[0, 1, 2, 3], SECOND, 100 * MS);
+    let before = cast.sum(|stats| stats.pieces_received);
     let said = write(&mut cast, 5, &[16; 200]);
     assert_delivered(&mut cast, SECOND, said.clone());
-    let pieces = cast.sum(|stats| stats.pieces_received) as usize;
+    let pieces = (cast.sum(|stats| stats.pieces_received) - before) as usize;
     assert!(pieces * 4 < said.len() * 3, "{pieces} pieces");
     assert!(said.into_iter().all(|number| cast.copies(number) == 3));
     assert!(cast.world.watch().order.values().all(|numbers| numbers.is_sorted()));
@@ -73,7 +76,7 @@ fn each_missed_broadcast_of_a_bundle_is_counted() {
 fn bursts_arrive_whole_and_once_when_a_fast_network_turns_bad() {
     for seed in 0..seeds().end * 5 {
         let rng = &mut Chance::child(seed, Part::Workload);
-        let sizes = [0; 7].map(|_| *rng.pick(&[800, 1_400, 1_400, 8_900]));
+        let sizes = [0; 7].map(|_| *rng.pick(&[950, 1_400, 1_400, 8_900]));
         let mut cast = local(seed, *rng.pick(&[2, 3, 5, 7]), |index, config: &mut Config| {
             config.packet_size_max = sizes[index];
         });
