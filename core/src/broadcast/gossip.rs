@@ -130,7 +130,7 @@ impl Broadcast {
                 match &mut self.relay {
                     Some(route) if is_own => route.accept_own(cx, position, &rumor),
                     Some(route) => {
-                        route.accept(cx, position, Some((Arc::clone(&rumor).into(), addr)))
+                        route.accept(cx, position, Some((Arc::clone(&rumor).into(), addr)));
                     }
                     None => {}
                 }

@@ -50,7 +50,7 @@ fn only_a_fast_link_carries_trains() {
         write(&mut cast, 40, &[30_000]);
         cast.run(SECOND);
         let before = cast.node(0).stats().bytes_sent;
-        let said = write(&mut cast, 10, &[30_000]);
+        let said = write(&mut cast, 1, &[30_000; 10]);
         assert_delivered(&mut cast, SECOND, said);
         // A segment has a much shorter header than a piece.
         (cast.node(0).stats().bytes_sent - before) / 3_000

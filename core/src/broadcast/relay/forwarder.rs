@@ -32,6 +32,7 @@ use crate::hash::mix;
 use crate::membership::Membership;
 use crate::membership::member::{MemberId, MemberState};
 use crate::membership::table::Table;
+use crate::wire::bundle::TRAIN_LEN_MAX;
 use crate::wire::relay::{Scope, Span};
 
 /// Minimum number of parts into which a relay divides its span. Only an unusually slow relay uses a single part.
@@ -224,12 +225,19 @@ impl Forwarder {
         len * FLAT_MAX / self.layout.len().max(FLAT_MAX)
     }
 
-    /// Returns the maximum number of bytes in a new piece of this node, after a header of this length.
-    pub(super) fn own_piece_room(&self, cx: &Context, header: usize) -> usize {
+    /// Returns the maximum number of bytes in a new piece of this node, after a header of this length. `load` is the
+    /// number of bytes that the piece's feed has waiting or in flight.
+    pub(super) fn own_piece_room(&self, cx: &Context, header: usize, load: usize) -> usize {
         let (datagram, train) =
             (message_room(cx, header), self.shorten_run(train_room(cx, header)));
         // A train of two or three segments saves little, and its datagrams are far from full.
-        if self.transport.has_fast_uplink() && train >= 4 * datagram { train } else { datagram }
+        let is_worthwhile = train >= 4 * datagram;
+        // A relay forwards only a complete train, which would delay a lone payload at each hop.
+        if is_worthwhile && load >= TRAIN_LEN_MAX && self.transport.has_fast_uplink() {
+            train
+        } else {
+            datagram
+        }
     }
 
     fn choose_zone(&mut self, cx: &Context, len: usize) -> Option<u8> {

@@ -30,7 +30,7 @@ use crate::membership::member::MemberId;
 use crate::membership::table::Table;
 use crate::time::Instant;
 use crate::traffic::TrafficClass;
-use crate::wire::relay::{FeedStatus, Heartbeat, Progress};
+use crate::wire::relay::{FeedStatus, Heartbeat, Position, Progress};
 
 /// Maximum queueing delay at which this node still sends pieces of its own broadcasts.
 ///
@@ -41,6 +41,10 @@ const OWN_QUEUE_MAX: Duration = Duration::from_millis(20);
 /// datagram leaves before that poll anyway. Unless the uplink is fast, a shorter burst keeps its small pieces, because those
 /// get shallower trees.
 const BUNDLING_FLIGHT_MIN: usize = 2 << 10;
+
+/// Maximum number of peers with which that rule applies on a slower uplink. In a larger cluster, the few bundles of a burst would
+/// load a few relays, so only those broadcasts share pieces that congestion control has held back.
+const BUNDLING_PEERS_MAX: usize = 16;
 
 /// Time for which this node must be cut off before its writers stop waiting for a long backlog. An overloaded link also
 /// silences all members for a moment, and a writer must not take that moment to add megabytes to the overload.
@@ -84,6 +88,7 @@ impl RelayRoute {
         cx.stats.rumors_dropped += u64::from(!self.own.push(chosen, class, rumor, self.bytes_max));
         let backlog = &self.own[chosen].backlog;
         let is_burst = backlog.in_flight() >= BUNDLING_FLIGHT_MIN
+            && self.forwarder.layout().len() <= BUNDLING_PEERS_MAX
             || self.forwarder.transport.has_fast_uplink();
         // A broadcast with a topic could be replaced while it waits, and its successor must search the whole backlog.
         if has_topic || !is_burst || backlog.is_long(class) {
@@ -143,8 +148,10 @@ impl RelayRoute {
             return self.own[class].withheld.pop_front();
         }
         let feed = &mut self.own[class];
-        let piece =
-            feed.backlog.pop_piece(cx.now, |header| self.forwarder.own_piece_room(cx, header))?;
+        let load = feed.backlog.bytes() + feed.backlog.in_flight();
+        let piece = feed
+            .backlog
+            .pop_piece(cx.now, |header| self.forwarder.own_piece_room(cx, header, load))?;
         for (rumor, serial) in piece.completes.iter().zip(piece.position.serial..) {
             if self.member_since.is_some() {
                 ActivePeriod::extend(&mut feed.period, serial, rumor.received_at);
@@ -174,11 +181,20 @@ impl RelayRoute {
             fragment.offset == 0 && !completes.is_empty() && self.own.is_light(class);
         fragment.unsettled = u16::try_from(serial - self.own[class].settled).unwrap_or(u16::MAX);
         let id = DutyId::Own { class, serial, offset: fragment.offset, count };
-        if let Some(mut head) = completes.into_iter().next() {
-            if count > 1 {
-                head = Arc::new(Rumor { payload: fragment.bytes.clone(), ..Rumor::clone(&head) });
-            }
+        // The history shares the single broadcasts, so a packed copy is worth its memory only if they are very short.
+        if count > 1 && fragment.bytes.len() < usize::from(count) * RUMOR_OVERHEAD / 2 {
+            let head =
+                Arc::new(Rumor { payload: fragment.bytes.clone(), ..Rumor::clone(&completes[0]) });
             self.archive.insert(position, Bundle { head, count }, cx.now, self.bytes_max);
+        } else {
+            for (rumor, serial) in completes.into_iter().zip(serial..) {
+                self.archive.insert(
+                    Position { serial, ..position },
+                    rumor.into(),
+                    cx.now,
+                    self.bytes_max,
+                );
+            }
         }
         let (len, total) = (fragment.wire_len(), fragment.total as usize);
         let plan = self.forwarder.plan_own(cx, len);

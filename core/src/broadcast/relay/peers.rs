@@ -42,7 +42,8 @@ const PERIOD: Duration = Duration::from_secs(10);
 const BUFFER_SHARE: usize = 128 << 10;
 
 /// Number of datagrams below which late acks do not shrink a peer's window (`BBR.MinPipeCwnd`). With a closed window, a
-/// healthy peer would be skipped before its acks could show that the delay has passed.
+/// healthy peer would be skipped before its acks could show that the delay has passed. For trains, the floor is half
+/// of the initial window instead, at which the peer gets single datagrams again.
 const LATE_WINDOW_DATAGRAMS: usize = 4;
 
 /// The loss rate, in 65 536ths, from which a path is more than unreliable: an eighth.
@@ -511,7 +512,7 @@ impl Peers {
         if !is_late {
             peer.late_run = None;
         } else if !is_route_longer {
-            let least = peer.window.min(LATE_WINDOW_DATAGRAMS * charge);
+            let least = peer.window.min(LATE_WINDOW_DATAGRAMS * charge).min(BUFFER_SHARE / 4);
             peer.window = (peer.window.min(ahead + charge)).saturating_sub(charge / 2).max(least);
             self.mark_strained(now, member);
             return false;

@@ -3,8 +3,8 @@
 //! Routing, timers and acks cost the same for a piece of any length. On a fast path without losses, a piece may therefore span
 //! up to 64 datagrams, which the runtime sends with one system call. The rest of the route treats them as one datagram.
 //!
-//! Suppose that A sends B a piece of 20 kB in 17 segments, and that one of them is lost. B acknowledges nothing. A times out,
-//! stops using trains, and sends the same bytes again as 18 ordinary pieces. B forgets the incomplete train.
+//! Suppose that A sends B a piece of 20 kB in 17 segments, and that one of them is lost. B acknowledges nothing. Once A is
+//! certain of a loss, it stops using trains, and sends the same bytes again as 18 ordinary pieces. B forgets the incomplete train.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;

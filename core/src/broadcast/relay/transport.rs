@@ -67,7 +67,7 @@ const TRAIN_CAPACITY_MIN: u64 = 16_000_000;
 const TRAIN_RATE_MIN: u64 = 3_000_000;
 
 /// Number of datagrams that must be acknowledged after a loss before trains resume. One lost segment wastes a whole train.
-const TRAIN_PAUSE_DATAGRAMS: u16 = 1_024;
+const TRAIN_PAUSE_DATAGRAMS: u16 = 4_096;
 
 /// The result of sending a copy.
 #[derive(Debug)]
@@ -220,6 +220,7 @@ impl Transport {
         let is_fast = allows_bundles
             && self.has_fast_uplink()
             && self.peers.window(to) >= 2 * TRAIN_LEN_MAX
+            && self.peers.fitness(cx.now, table, to) != Fitness::Strained
             && self
                 .lines
                 .bbr(self.lines.find(table, to))
@@ -286,7 +287,9 @@ impl Transport {
         let mut queued = queue.iter().filter_map(|&number| self.copies.get(number));
         let next = queued.find(|it| it.state == CopyState::Queued).filter(|it| !it.is_poll())?;
         let grain = self.grain(cx, table, to, next.task.fragment.overhead());
-        if grain.admits(&next.task.fragment) {
+        // Until a loss is certain, the peer may only have paused. Its late ack proves that, but only if the ticket is still valid.
+        let may_be_late = next.timeouts == 1 && self.train_pause == 0 && grain.allows_bundles;
+        if may_be_late || grain.admits(&next.task.fragment) {
             return None;
         }
         let copy = self.take(next.ticket.number)?;
@@ -490,6 +493,7 @@ impl Transport {
         }
         // An ack for an earlier attempt shows that the timeout was too short, and that nothing was lost.
         for lost in overdue.into_iter().filter(|_| attempts_ago == 0) {
+            self.train_pause = TRAIN_PAUSE_DATAGRAMS;
             self.update_controllers(lost, |bbr, departure| bbr.on_loss(departure, lost.len));
         }
         self.update_controllers(datagram.passage, |bbr, departure| {
@@ -571,7 +575,9 @@ impl Transport {
             lost.extend(self.take(number));
         }
         for mut copy in lost {
-            self.train_pause = TRAIN_PAUSE_DATAGRAMS;
+            if copy.timeouts > 0 {
+                self.train_pause = TRAIN_PAUSE_DATAGRAMS;
+            }
             let sent_at = copy.sent_at[0].unwrap_or(now);
             if let Some(datagram) = copy.datagram {
                 self.update_controllers(datagram.passage, |bbr, departure| {
