@@ -219,7 +219,8 @@ impl Transport {
         let allows_bundles = self.peers.reads_bundles(to);
         let is_fast = allows_bundles
             && self.has_fast_uplink()
-            && self.peers.window(to) >= 2 * TRAIN_LEN_MAX
+            // A new peer's window must first double, which shows that its downlink keeps up with our uplink.
+            && self.peers.window(to) >= 4 * TRAIN_LEN_MAX
             && self.peers.fitness(cx.now, table, to) != Fitness::Strained
             && self
                 .lines
