@@ -1,6 +1,5 @@
 //! Sending of reliable messages to one member, with backpressure.
 
-use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::task::{Poll, Waker};
 
@@ -10,7 +9,7 @@ use tokio::task::coop::consume_budget;
 use crate::Cluster;
 use crate::receipts::Receipt;
 use crate::shared::{Shared, State};
-use crate::waitlist::{Ticket, Waitlist};
+use crate::waitlist::Ticket;
 
 impl Cluster {
     /// Sets the [messages](Self::send) and [broadcasts](Self::broadcast) of a channel apart as bulk data, so that this
@@ -107,33 +106,6 @@ impl Shared {
     }
 }
 
-/// A recipient, and a class of messages. Calls wait only behind others with the same destination.
-type Destination = (NodeName, TrafficClass);
-
-/// The calls that wait for room in the node's queues of reliable messages.
-#[derive(Debug, Default)]
-pub(crate) struct Senders(BTreeMap<Destination, WaitingCalls>);
-
-#[derive(Debug, Default)]
-struct WaitingCalls {
-    waitlist: Waitlist,
-    /// Number of calls with a ticket. The waitlist may have forgotten some of them, and must not issue their tickets again.
-    count: usize,
-}
-
-impl Senders {
-    /// Lets the first call for each destination try again if messages have left the node, and ends the turns that nobody has
-    /// taken. Returns the time at which the driver must call again.
-    pub(crate) fn admit(&mut self, now: Instant, has_new_room: bool) -> Option<Instant> {
-        let due = self.0.values_mut().filter(|it| has_new_room || it.waitlist.has_open_turn());
-        due.filter_map(|calls| calls.waitlist.offer_turn(now)).min()
-    }
-
-    pub(crate) fn wake_all(&mut self) {
-        self.0.values_mut().for_each(|calls| calls.waitlist.wake_all());
-    }
-}
-
 /// A reliable message that is not queued yet. Dropping it gives up its position in the waitlist.
 struct SendCall<'a> {
     shared: &'a Shared,
@@ -156,7 +128,7 @@ impl SendCall<'_> {
         let (class, ticket) = self.position.unzip();
         let class = class.unwrap_or_else(|| state.node.traffic_class(self.channel));
         let destination = (self.to.clone(), class);
-        if state.senders.0.get(&destination).is_none_or(|calls| calls.waitlist.is_first(ticket)) {
+        if state.senders.is_first(&destination, ticket) {
             match state.node.send_reliable(now, self.to, self.channel, self.payload) {
                 Err(SendError::BuffersFull { .. }) => {}
                 sent => return Poll::Ready(sent),
@@ -164,23 +136,14 @@ impl SendCall<'_> {
         } else {
             state.node.check_message(self.to, self.channel, self.payload)?;
         }
-        let calls = state.senders.0.entry(destination).or_default();
-        calls.count += usize::from(ticket.is_none());
-        self.position = Some((class, calls.waitlist.insert(ticket, waker)));
+        self.position = Some((class, state.senders.insert(destination, ticket, waker)));
         Poll::Pending
     }
 
     /// Gives up this call's position, and lets the next call try. The caller must wake the driver, which watches that turn.
     fn leave_waitlist(&mut self, state: &mut State, now: Instant) {
         let Some((class, ticket)) = self.position.take() else { return };
-        let destination = (self.to.clone(), class);
-        let Some(calls) = state.senders.0.get_mut(&destination) else { return };
-        calls.waitlist.remove(ticket);
-        calls.waitlist.offer_turn(now);
-        calls.count -= 1;
-        if calls.count == 0 {
-            state.senders.0.remove(&destination);
-        }
+        state.senders.remove(now, &(self.to.clone(), class), ticket);
     }
 }
 

@@ -114,6 +114,7 @@ mod receipts;
 mod replays;
 mod request;
 mod seeds;
+mod senders;
 mod shared;
 #[cfg(feature = "simulation")]
 pub mod simulation;

@@ -17,12 +17,12 @@ use rumormill_mio::{LookupJob, SendOutcome};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant as Clock;
 
-use crate::direct::Senders;
 use crate::environment::{spawn_lookup, start_host_clock};
 use crate::events::EventQueues;
 use crate::receipts::Receipts;
 use crate::request::exchange::Exchange;
 use crate::seeds::Seeds;
+use crate::senders::Senders;
 use crate::sync::lock;
 use crate::waitlist::Waitlist;
 use machines::Machines;

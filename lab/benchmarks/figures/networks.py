@@ -103,7 +103,9 @@ def measure_flood(bench: Bench) -> list[str]:
         output = bench.run(ROOT / "lab/networks/flood.py", load, *drivers)
         sizes = [json.loads(line) for line in output.splitlines() if line.startswith("{")]
         for variant in ["zenoh", *variants.split()]:
-            times = [f"{it['cpu_us'][variant]:.1f} ({it['cpu_us'][variant] / it['cpu_us']['zenoh']:.1f})" for it in sizes]
+            times = [
+                f"{it['cpu_us'][variant]:.1f} ({it['cpu_us'][variant] / it['cpu_us']['zenoh']:.1f})" for it in sizes
+            ]
             sent = " / ".join(f"{it['writer_bytes'][variant]:.1f}" for it in sizes)
             rows.append([f"{members}, {writers}", FLOOD_VARIANTS.get(variant, variant), *times, sent])
     return [format_table(["Members, writers", "Library", "64 bytes", "1 kB", "20 kB", "A writer's bytes"], rows)]

@@ -293,6 +293,10 @@ impl OwnFeeds {
         self.iter().map(|feed| feed.backlog.bytes() + feed.history.bytes()).sum()
     }
 
+    pub(super) fn unconfirmed_bytes(&self) -> usize {
+        self.iter().map(OwnFeed::unconfirmed_bytes).sum()
+    }
+
     /// Bytes of the broadcasts that are unsent, or that a member may still need.
     pub(super) fn needed_bytes(&self) -> usize {
         self.iter().map(|feed| feed.backlog.bytes() + feed.reserved_bytes()).sum()

@@ -13,7 +13,6 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use super::own_feeds::OwnFeed;
 use super::{PAYLOAD_SHARE, RelayRoute, Via};
 use crate::context::Context;
 use crate::log::debug;
@@ -120,8 +119,7 @@ impl RelayRoute {
             // Writers wait from three quarters of the memory, so they can go on while the members answer.
             // The feeds share that memory, but a feed with a small part of it is not worth a roll call.
             let limit = self.bytes_max / PAYLOAD_SHARE;
-            bytes * TrafficClass::COUNT >= limit
-                && self.own.iter().map(OwnFeed::unconfirmed_bytes).sum::<usize>() >= limit
+            bytes * TrafficClass::COUNT >= limit && self.own.unconfirmed_bytes() >= limit
         }
     }
 }

@@ -52,7 +52,7 @@ impl Plan {
     fn draw(sim: &Simulation) -> Self {
         Self {
             bulk: [Kind::Broadcast, Kind::Message, Kind::Broadcast, Kind::Group, Kind::Write]
-                [sim.seed() as usize % 5],
+                [usize::try_from(sim.seed() % 5).unwrap()],
             len: [20_000, 200_000, 1_000_000][sim.random(3)],
             is_apart: sim.seed() % 2 == 1,
             loss_percent: [0, 2][sim.random(2)],
@@ -139,7 +139,7 @@ impl Service {
             Kind::Message => drop(cluster.send(&to, channel, &payload).await.unwrap()),
             Kind::Group => self.group.send(payload).await.unwrap(),
             Kind::Write => {
-                self.map.set(&format!("{}/{}", payload.len(), payload[0]), payload).unwrap()
+                self.map.set(&format!("{}/{}", payload.len(), payload[0]), payload).unwrap();
             }
             Kind::Request => drop(cluster.request(&to, channel, &payload, MINUTE).await.unwrap()),
         }
@@ -164,7 +164,10 @@ async fn run(sim: &Simulation, plan: Plan) -> (Instant, Record) {
     let mut calls = vec![spawn(async move {
         sleep(3 * STEP).await;
         for number in 0..2_000_000 / plan.len {
-            writer.clone().send(plan.bulk, BULK, vec![number as u8; plan.len]).await;
+            writer
+                .clone()
+                .send(plan.bulk, BULK, vec![u8::try_from(number).unwrap(); plan.len])
+                .await;
         }
     })];
     for step in 0..STEPS {
