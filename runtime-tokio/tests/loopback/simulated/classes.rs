@@ -107,7 +107,7 @@ fn an_announcement_waits_for_a_write_that_has_taken_another_feed() {
             node.set_traffic_class(WRITES, TrafficClass::Writes);
             // The second write is so long that it ends after the broadcast which it was meant to pass.
             for (channel, mark, len) in
-                [(SMALL, 1, 500_000), (WRITES, 0, 1), (WRITES, 2, 900_000), (SMALL, 3, 1)]
+                [(SMALL, 1, 800_000), (WRITES, 0, 1), (WRITES, 2, 1_400_000), (SMALL, 3, 1)]
             {
                 node.broadcast(now, channel, &vec![mark; len]).unwrap();
             }
