@@ -11,7 +11,7 @@ use crate::wire::keyring::Keyring;
 impl Config {
     /// **Can lose broadcasts**, even on a faultless network. These are memberlist's defaults for a local network.
     ///
-    /// Their classic gossip sends to random members, and repairs nothing. Prefer [`quick`](Self::quick).
+    /// This preset uses classic gossip, which sends to random members and repairs nothing. Prefer [`quick`](Self::quick).
     #[must_use]
     pub fn lan() -> Self {
         Self {

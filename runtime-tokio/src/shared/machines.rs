@@ -241,7 +241,7 @@ impl fmt::Debug for Machines {
     }
 }
 
-/// Which kinds of machine have to hold their broadcasts back.
+/// The kinds of machine that have to hold their broadcasts back.
 #[derive(Clone, Copy, Debug, Default)]
 struct Backlogs {
     maps: bool,

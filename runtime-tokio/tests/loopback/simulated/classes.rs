@@ -1,4 +1,4 @@
-//! What the classes of traffic share, and what each of them has to itself.
+//! Tests of the limits that all classes of traffic share, and of the queue and the order of each class.
 
 use std::pin::pin;
 
