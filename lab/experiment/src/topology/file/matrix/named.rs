@@ -29,6 +29,8 @@ struct NamedTable<'a> {
     columns: Vec<String>,
     rows: Vec<(String, GridRow<'a>)>,
     captions: Vec<String>,
+    /// One remark for each line below the header that is not read as a site.
+    skipped: Vec<String>,
 }
 
 /// Finds the header and the separator by trying all of them. `None` if the text is no such table.
@@ -88,7 +90,7 @@ impl<'a> NamedTable<'a> {
         };
         let header = &put_name_first(header)[..];
         let header_key = key(&header.join(" "));
-        let (mut rows, mut notes) = (Vec::new(), Vec::new());
+        let (mut rows, mut notes, mut skipped) = (Vec::new(), Vec::new(), Vec::new());
         for &(line, text) in body {
             let mut cells = put_name_first(cell::split(text, separator));
             let len = if separator == ' ' { name_len(&cells, header) } else { cells.len().min(1) };
@@ -99,17 +101,23 @@ impl<'a> NamedTable<'a> {
             // A row with one mistyped time must cause an error, and must not pass for a note.
             let is_row = times > words || is_known && words <= 1;
             if SUMMARIES.contains(&key(&name).trim()) {
-                continue;
+                skipped.push(summary_remark("row", &name));
             } else if is_row && !name.is_empty() {
                 rows.push((name, GridRow { line, site: 0, separator, cells }));
             } else if notes.len() < CAPTION_LINES_MAX {
                 let units = cell::trimmed(&cells).last().filter(|_| name.is_empty());
                 notes.push(units.map_or(text, |unit| &**unit).to_owned());
+                // The rule below the header of a Markdown table holds nothing that could be lost.
+                if text.contains(char::is_alphanumeric) {
+                    let label = if name.is_empty() { text } else { &name };
+                    skipped.push(format!("line {line} (`{}`) was taken for a note", escape(label)));
+                }
             } else {
                 return None;
             }
         }
-        let mut table = Self { header_line, columns: Vec::new(), rows, captions: Vec::new() };
+        let mut table =
+            Self { header_line, columns: Vec::new(), rows, captions: Vec::new(), skipped };
         table.read_header(header, separator);
         table.captions.extend(notes);
         Some(table)
@@ -253,7 +261,7 @@ impl<'a> NamedTable<'a> {
                 return Err(twice(row.line, name, "rows"));
             }
         }
-        let mut remarks = Vec::new();
+        let mut remarks = core::mem::take(&mut self.skipped);
         if self.captions[0].is_empty() && self.columns[0] == "1" {
             remarks
                 .push("the first row and column were taken as the numbers of the sites".to_owned());
@@ -262,7 +270,12 @@ impl<'a> NamedTable<'a> {
         let (mut seen, mut without_row) = (BTreeSet::new(), Vec::new());
         for (column, (key, name)) in keys.iter().zip(&self.columns).enumerate() {
             let is_text = !sites.contains_key(key) && self.is_text_column(column);
-            if key.trim().is_empty() || SUMMARIES.contains(&key.trim()) || is_text {
+            let is_summary = SUMMARIES.contains(&key.trim());
+            // A site of a triangular table may have only a column.
+            if is_summary && !remarks.contains(&summary_remark("row", name)) {
+                remarks.push(summary_remark("column", name));
+            }
+            if key.trim().is_empty() || is_summary || is_text {
                 continue;
             }
             if !seen.insert(key) {
@@ -302,6 +315,11 @@ impl<'a> NamedTable<'a> {
             remarks,
         })
     }
+}
+
+/// Names a row or column that is skipped because of its name, since a host may be called `max` too.
+fn summary_remark(part: &str, name: &str) -> String {
+    format!("the {part} `{}` was skipped as a summary: rename it if it is a site", escape(name))
 }
 
 /// Returns whether a line has mostly words after its first cell, or numbers its columns from 0 or 1.

@@ -205,3 +205,13 @@ fn lists_that_resemble_a_table_remain_lists() {
         );
     }
 }
+
+#[test]
+fn each_skipped_row_is_named() {
+    let text = ",a,max,b,c,Sum\na,,1,2,4,7\nmax,1,,3,5,9\nb,2,3,,6,11\nc,4,5,6,,15\nAverage,2,3,4,5,\nd,down,down\n";
+    for remarks in [network(text).to_string(), parse(text).unwrap().remarks().join("; ")] {
+        for part in ["row `max` was skipped", "row `Average`", "column `Sum`", "line 7 (`d`)"] {
+            assert!(remarks.contains(part), "{part}: {remarks}");
+        }
+    }
+}
