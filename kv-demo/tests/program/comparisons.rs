@@ -87,7 +87,7 @@ fn a_file_gives_the_delays_and_the_names_of_nodes() {
         "{}",
         comparison.conditions()
     );
-    assert_eq!(comparison.rows.len(), 7);
+    assert_eq!(comparison.rows.len(), 8);
     // The slow link is on no shortest path, until another link fails.
     let slow = comparison.network.links.iter().position(|link| link.delay_ms > 20.0).unwrap();
     assert!(comparison.rows.iter().all(|figures| figures.link_copies[slow] < 1e-9));

@@ -11,6 +11,9 @@ use core::time::Duration;
 use kv_config::settings::Settings;
 use rumormill::{Config, ConfigError, Params, Stagger};
 
+/// Probe interval of a node that must not probe, in milliseconds. This is seven weeks, because no setting turns probes off.
+pub(crate) const PROBES_OFF_MS: u32 = u32::MAX;
+
 /// Phase of a node within a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {

@@ -13,7 +13,7 @@ use rumormill_mio::{App, Ctl, Handle, HandleError, NodeKey, NodeOptions, Runtime
 use thiserror::Error;
 
 use crate::control::{self, NodeCommand, NodeReport};
-use crate::node_params::Phase;
+use crate::node_params::{PROBES_OFF_MS, Phase};
 use crate::peer::Peer;
 use crate::trace::{RumorTag, TraceWriter, tag};
 
@@ -51,7 +51,10 @@ pub fn run(
     settings: Settings,
     trace: TraceWriter<File>,
 ) -> Result<(), SubjectError> {
-    let (params, peer) = (Phase::Silent.params(&settings)?, Peer::new(settings.mode, Some(trace)));
+    let (params, mut peer) =
+        (Phase::Silent.params(&settings)?, Peer::new(settings.mode, Some(trace)));
+    // Without probes, as in a comparison, every datagram is a cost of the broadcasts.
+    peer.recorder.records_overhead = settings.overrides.probe_interval_ms == Some(PROBES_OFF_MS);
     let (mut runtime, handle) = Runtime::new(Subject::new(settings, peer))?;
     let bind = SocketAddr::new(bind, 0);
     let (name, advertise, incarnation) = (None, None, None);

@@ -87,6 +87,9 @@ pub enum RunFailure {
     /// A node refused a broadcast.
     #[error("a node refused the broadcast: {0}")]
     Broadcast(String),
+    /// The relays sent more than the links could carry.
+    #[error("the links were overloaded, with a queue of over a minute: raise --link-capacity")]
+    Overloaded,
 }
 
 /// Reason why a stored comparison cannot be read.

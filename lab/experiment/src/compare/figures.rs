@@ -3,12 +3,12 @@
 use super::log::{RunLog, Traffic};
 use super::network::Flow;
 use super::plan::RunSpec;
-use super::result::{Effect, Gain, RowFigures};
+use super::result::{Effect, Gain, RowFigures, Totals};
 use super::row::Row;
 use crate::summary::estimate::{Better, Difference, Estimate, REACH_TOLERANCE, Verdict};
 
 /// The pairs of rows that differ in one effect, the row without the effect first.
-const CONTRASTS: [(Effect, Row, Row); 8] = [
+const CONTRASTS: [(Effect, Row, Row); 11] = [
     (Effect::Matching, Row::MembersTicks, Row::NeighboursTicks),
     (Effect::Matching, Row::MembersAtOnce, Row::NeighboursAtOnce),
     (Effect::Matching, Row::OverlayTicks, Row::NeighboursTicks),
@@ -17,6 +17,9 @@ const CONTRASTS: [(Effect, Row, Row); 8] = [
     (Effect::AtOnce, Row::NeighboursTicks, Row::NeighboursAtOnce),
     (Effect::Pruning, Row::NeighboursAtOnce, Row::Pruned),
     (Effect::Repair, Row::Pruned, Row::Repaired),
+    (Effect::Relays, Row::MembersTicks, Row::Relays),
+    (Effect::Relays, Row::Pruned, Row::Relays),
+    (Effect::Relays, Row::Repaired, Row::Relays),
 ];
 
 /// The means over the measured broadcasts of one run. [`RowFigures`] describes the fields.
@@ -31,6 +34,7 @@ pub(super) struct RunMeans {
     control_bytes: f64,
     link_copies: Vec<f64>,
     link_bytes: Vec<f64>,
+    totals: Totals<f64>,
 }
 
 impl RunMeans {
@@ -58,17 +62,28 @@ impl RunMeans {
                 times_ms.push((broadcast.last_receipt_ns - broadcast.started_ns) as f64 / 1e6);
             }
         }
+        let crossings = sums.iter().map(|sum| sum.copies).sum();
+        let bytes = sums.iter().map(|sum| sum.bytes).sum();
+        let mut totals = Totals { crossings, bytes };
+        for (&(from, to), overhead) in &log.overhead {
+            // The label only chooses among paths with equally many links, so any label gives the same sums.
+            testbed.routes().walk(Flow { from, to, label: 0 }, |_| {
+                totals.crossings += overhead.datagrams;
+                totals.bytes += overhead.bytes;
+            });
+        }
         let mean = |sum: u64| sum as f64 / count;
         Self {
             reached_percent: (100 * receivers) as f64 / (count * testbed.receivers() as f64),
             time_ms: times_ms.into_iter().collect::<Estimate>().mean,
             copies: mean(copies),
-            crossings: mean(sums.iter().map(|sum| sum.copies).sum()),
+            crossings: mean(crossings),
             busiest_link: mean(busiest),
-            bytes: mean(sums.iter().map(|sum| sum.bytes).sum()),
+            bytes: mean(bytes),
             control_bytes: mean(log.control_bytes),
             link_copies: sums.iter().map(|sum| mean(sum.copies)).collect(),
             link_bytes: sums.iter().map(|sum| mean(sum.bytes)).collect(),
+            totals: Totals { crossings: mean(totals.crossings), bytes: mean(totals.bytes) },
         }
     }
 }
@@ -99,6 +114,10 @@ impl RowRuns {
             control_bytes: estimate(|run| run.control_bytes),
             link_copies: per_link(|run| &run.link_copies),
             link_bytes: per_link(|run| &run.link_bytes),
+            totals: Some(Totals {
+                crossings: estimate(|run| run.totals.crossings),
+                bytes: estimate(|run| run.totals.bytes),
+            }),
         }
     }
 }
@@ -113,12 +132,19 @@ pub(super) fn gains(rows: &[RowRuns]) -> Vec<Gain> {
             Difference::of_pairs(&values, better)
         };
         let reached_percent = compare(|run| run.reached_percent, Better::Higher);
-        let mut time_ms = compare(|run| run.time_ms, Better::Lower);
-        let mut crossings = compare(|run| run.crossings, Better::Lower);
-        if reached_percent.change.mean.abs() > REACH_TOLERANCE {
-            (time_ms.verdict, crossings.verdict) = (Verdict::NotComparable, Verdict::NotComparable);
-        }
-        Some(Gain { effect, before, after, reached_percent, time_ms, crossings })
+        let cost = |figure| {
+            let mut difference = compare(figure, Better::Lower);
+            if reached_percent.change.mean.abs() > REACH_TOLERANCE {
+                difference.verdict = Verdict::NotComparable;
+            }
+            difference
+        };
+        let (time_ms, crossings) = (cost(|run| run.time_ms), cost(|run| run.crossings));
+        let totals = Some(Totals {
+            crossings: cost(|run| run.totals.crossings),
+            bytes: cost(|run| run.totals.bytes),
+        });
+        Some(Gain { effect, before, after, reached_percent, time_ms, crossings, totals })
     };
     CONTRASTS.into_iter().filter_map(gain).collect()
 }

@@ -15,6 +15,15 @@ pub(super) struct RunLog {
     positions: BTreeMap<RumorTag, usize>,
     /// Bytes of control messages that all nodes sent after the warm-up.
     pub(super) control_bytes: u64,
+    /// The datagrams without a copy that were sent after the warm-up, by sender and receiver.
+    pub(super) overhead: BTreeMap<(usize, usize), Overhead>,
+}
+
+/// Datagrams without a copy, and their bytes including headers.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Overhead {
+    pub(super) datagrams: u64,
+    pub(super) bytes: u64,
 }
 
 /// The spread of one broadcast. Times are in nanoseconds on a clock that all nodes share.
@@ -59,6 +68,11 @@ impl RunLog {
         len: u64,
         rumors: &[(RumorTag, u32)],
     ) {
+        if rumors.is_empty() {
+            let overhead = self.overhead.entry(ends).or_default();
+            overhead.datagrams += 1;
+            overhead.bytes += len + HEADERS_LEN;
+        }
         let all_copies: u64 = rumors.iter().map(|&(_, copies)| u64::from(copies)).sum();
         for &(id, copies) in rumors {
             if let Some(broadcast) = self.find(id) {
@@ -66,6 +80,14 @@ impl RunLog {
                 traffic.copies += u64::from(copies);
                 traffic.bytes += (len + HEADERS_LEN) * u64::from(copies) / all_copies.max(1);
             }
+        }
+    }
+
+    /// Records a datagram with a later piece of a long payload. A copy counts with its first piece, so this adds only
+    /// bytes. Such a datagram does not name its broadcast, but only the latest one is under way.
+    pub(super) fn record_piece(&mut self, ends: (usize, usize), len: u64, at_ns: u64) {
+        if let Some(broadcast) = self.broadcasts.iter_mut().rfind(|it| it.started_ns <= at_ns) {
+            broadcast.traffic.entry(ends).or_default().bytes += len + HEADERS_LEN;
         }
     }
 

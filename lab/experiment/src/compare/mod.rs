@@ -3,7 +3,7 @@
 //! Take the bus A – B – C – D. If A sends a copy to the random member D, the copy crosses three links and takes three
 //! times a link's delay. If A sends the copy to its neighbour B, it crosses one link, but B and C must pass it on, and
 //! each may wait for its tick first. The comparison measures both sides of this trade, in [rows](Row) that differ in one
-//! thing at a time.
+//! thing at a time. One more row measures the relays that members use if nobody configures their neighbours.
 //!
 //! | file | contents |
 //! |---|---|
@@ -36,8 +36,8 @@ pub use error::{CompareError, PlanError, ReadError, RunFailure};
 pub(crate) use plan::copies_per_broadcast;
 pub use plan::{Plan, Testbed};
 pub use result::{
-    Comparison, Effect, FILE_NAME, FORMAT_VERSION, Failure, Gain, Link, NetworkMap, RowFigures,
-    Setup,
+    Comparison, Effect, FILE_NAME, FORMAT_VERSION, Failure, Gain, Link, NetworkMap, Omission,
+    RowFigures, Setup, Totals,
 };
 pub use row::{Row, Targets};
 pub use text::Finding;

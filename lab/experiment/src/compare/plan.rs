@@ -7,9 +7,10 @@ use rumormill_sim::chance::{Chance, Part, named_seed};
 
 use super::error::PlanError;
 use super::network::{PhysicalNetwork, Routes};
-use super::result::{Failure, Setup};
+use super::result::{Failure, Omission, Setup};
 use super::row::{Row, Targets};
 use crate::metrics::Runtime;
+use crate::node_params::PROBES_OFF_MS;
 use crate::topology::Graph;
 
 /// Maximum number of nodes in virtual time. The routes take 16 bytes per pair of nodes.
@@ -28,6 +29,10 @@ const LINK_DELAY_MAX: Duration = Duration::from_secs(60);
 /// Maximum delay of a path between processes, and maximum time between their ticks. A process remembers a broadcast for
 /// two minutes, and would take a later duplicate for a new broadcast.
 const PROCESS_DELAY_MAX: Duration = Duration::from_secs(2);
+/// Maximum number of nodes and maximum delay of a path with which relays are measured by default. Beyond these, electing
+/// the regions takes far longer than all other rows together.
+const RELAY_NODES_MAX: usize = 64;
+const RELAY_DELAY_MAX: Duration = Duration::from_secs(1);
 /// Bytes that a datagram needs beside the written value.
 const DATAGRAM_OVERHEAD: u32 = 200;
 /// The preset from which all rows start.
@@ -44,7 +49,8 @@ pub struct Plan {
     pub graph: Graph,
     /// Delay of every link. `None`: the delays in the network's file if it has any, else 10 ms.
     pub link_delay: Option<Duration>,
-    /// Rows to measure. Empty: all rows, but [`Row::Repaired`] only if something fails.
+    /// Rows to measure. Empty: all rows, but [`Row::Repaired`] only if something fails, and [`Row::Relays`] only if
+    /// the network is not [too large](Omission::Expensive).
     pub rows: Vec<Row>,
 }
 
@@ -53,6 +59,7 @@ pub struct Plan {
 pub struct Testbed {
     pub(super) setup: Setup,
     pub(super) rows: Vec<Row>,
+    pub(super) relays_omitted: Option<Omission>,
     pub(super) network: PhysicalNetwork,
     /// The paths during the warm-up.
     pub(super) intact_routes: Routes,
@@ -75,12 +82,15 @@ impl Testbed {
             Some(Failure::Link(a, b)) => Some(Routes::new(&network, Some((a, b)))),
             Some(Failure::Node(_)) | None => None,
         };
+        let is_large = graph.nodes() > RELAY_NODES_MAX || intact_routes.diameter > RELAY_DELAY_MAX;
+        let relays_omitted = (rows.is_empty() && is_large).then_some(Omission::Expensive);
         let is_wanted = |row: &Row| match rows.is_empty() {
+            true if *row == Row::Relays => !is_large,
             true => *row != Row::Repaired || setup.failure.is_some(),
             false => rows.contains(row),
         };
         let rows = Row::ALL.into_iter().filter(is_wanted).collect();
-        let testbed = Self { setup, rows, network, intact_routes, detours };
+        let testbed = Self { setup, rows, relays_omitted, network, intact_routes, detours };
         let slowest = testbed.routes().diameter.max(testbed.interval());
         if setup.runtime == Runtime::Udp && slowest > PROCESS_DELAY_MAX {
             return Err(PlanError::TooSlowForProcesses { max: PROCESS_DELAY_MAX });
@@ -236,10 +246,10 @@ impl<'a> RunSpec<'a> {
         Self { testbed, row, seed, neighbors, origins }
     }
 
-    /// Returns the origins of the unmeasured broadcasts. Only trees gain from a warm-up, and each origin has its own.
+    /// Returns the origins of the unmeasured broadcasts. Each origin has its own tree, or its own round trips to relays.
     pub(super) fn warm_up_origins(&self) -> Vec<usize> {
-        let trees = if self.row.has_trees() { self.testbed.receivers() + 1 } else { 0 };
-        let origins = self.origins.iter().take(trees);
+        let count = if self.row.learns_routes() { self.testbed.receivers() + 1 } else { 0 };
+        let origins = self.origins.iter().take(count);
         origins.flat_map(|&origin| [origin; WARM_UP_BROADCASTS]).collect()
     }
 
@@ -257,22 +267,34 @@ impl<'a> RunSpec<'a> {
         if self.row.targets() == Targets::Members { Mode::Classic } else { Mode::Matching }
     }
 
-    /// Returns the links that a node is configured with. Nodes that send to random members have none.
+    /// Returns the links that a node is configured with. Nodes that send to random members or to relays have none.
     pub(super) fn links(&self, node: usize) -> &[usize] {
-        if self.row.targets() == Targets::Members { &[] } else { &self.neighbors[node] }
+        match self.row.targets() {
+            Targets::Members | Targets::Relays => &[],
+            Targets::Overlay | Targets::Neighbours => &self.neighbors[node],
+        }
     }
 
     /// Returns the settings of a node, which differ between rows only in what the rows name.
     ///
     /// A flood goes to all neighbours, so in every row a node's fanout is its number of links. Piggybacking, ring links,
     /// repair and push/pulls would each carry broadcasts past the targets of the row. Probes are off because a long
-    /// path exceeds their timeout, and false suspicions would then remove links.
+    /// path exceeds their timeout, and false suspicions would then remove links. Relays choose their own
+    /// targets and cut long payloads into pieces, so their row keeps the defaults of the route.
     pub(super) fn overrides(&self, node: usize) -> Overrides {
         let Setup { interval_ms, payload_bytes, .. } = self.testbed.setup;
         let usual_size = kv_config::settings::preset_config(PRESET).packet_size_max;
         let needed_size = payload_bytes + DATAGRAM_OVERHEAD;
-        let overrides = Overrides {
+        let shared = Overrides {
             gossip_interval_ms: Some(interval_ms),
+            push_pull_interval_ms: Some(0),
+            probe_interval_ms: Some(PROBES_OFF_MS),
+            ..Overrides::default()
+        };
+        if self.row == Row::Relays {
+            return shared;
+        }
+        let overrides = Overrides {
             fanout: u32::try_from(self.neighbors[node].len()).ok(),
             retransmit_mult: Some(retransmit_mult(self.testbed.nodes(), self.testbed.degree_max())),
             packet_size_max: (needed_size as usize > usual_size).then_some(needed_size),
@@ -282,10 +304,7 @@ impl<'a> RunSpec<'a> {
             repair: Some(self.row == Row::Repaired),
             piggyback: Some(false),
             find_links: Some(false),
-            push_pull_interval_ms: Some(0),
-            // Seven weeks, because no setting turns probes off.
-            probe_interval_ms: Some(u32::MAX),
-            ..Overrides::default()
+            ..shared
         };
         overrides.obeyed_by(self.mode())
     }

@@ -12,11 +12,12 @@ use super::error::RunFailure;
 use super::log::RunLog;
 use super::network::Routes;
 use super::plan::{KEY, PRESET, RunSpec};
+use super::row::Row;
 use super::script::Nodes;
 use crate::agent::job::{Job, Task, trace_path};
 use crate::control::{DELAYS_MAX, NodeCommand, NodeReport};
 use crate::experiment::{Cluster, ClusterError, ProcessHosts};
-use crate::trace::{self, Event, RumorTag, Trace, TraceFormat};
+use crate::trace::{self, Event, RumorTag, Trace, TraceFormat, Why};
 
 /// Timeout for all processes to reach a state, such as knowing each other.
 const WAIT_MAX: Duration = Duration::from_secs(120);
@@ -73,7 +74,7 @@ impl Tally {
 
 impl<'a> ProcessNodes<'a> {
     /// Starts the processes, and waits until they know each other and are quiet. The delays begin only then, because
-    /// they would slow the joins down.
+    /// they would slow the joins down. Relays get the delays from the start, because they remember the shortest round trips.
     pub(super) fn start(
         spec: &'a RunSpec<'a>,
         hosts: &'a mut ProcessHosts,
@@ -87,17 +88,20 @@ impl<'a> ProcessNodes<'a> {
         };
         let mut cluster = Cluster::spawn(hosts, dir, (0..size).zip(1..).map(job).collect())?;
         let addrs = cluster.bound()?;
+        let tally = Tally { members: vec![1; size], ..Tally::default() };
+        let mut nodes = Self { spec, cluster, dir, addrs, clock: Clock::start(), tally };
+        if spec.row == Row::Relays {
+            nodes.set_delays(&spec.testbed.intact_routes);
+        }
         for index in 0..size {
             let start = NodeCommand::Start {
-                neighbors: spec.links(index).iter().map(|&end| addrs[end]).collect(),
-                seed: (index > 0).then_some(addrs[0]),
+                neighbors: spec.links(index).iter().map(|&end| nodes.addrs[end]).collect(),
+                seed: (index > 0).then_some(nodes.addrs[0]),
                 push_pull_ms: JOIN_PUSH_PULL_MS,
                 retransmit_mult: JOIN_RETRANSMIT_MULT,
             };
-            cluster.order(index, &start);
+            nodes.cluster.order(index, &start);
         }
-        let tally = Tally { members: vec![1; size], ..Tally::default() };
-        let mut nodes = Self { spec, cluster, dir, addrs, clock: Clock::start(), tally };
         let joined = |tally: &Tally| tally.members.iter().filter(|&&seen| seen == size).count();
         nodes.wait_for("all nodes see all nodes", size, joined)?;
         nodes.cluster.order_all(&NodeCommand::Settle);
@@ -215,6 +219,13 @@ fn read_log(traces: &[(usize, Trace)], addrs: &[SocketAddr]) -> Result<RunLog, R
         for event in &trace.events {
             match event {
                 Event::Recv { t, id, .. } => log.record_receipt(*id, *t),
+                Event::Send { t, to, bytes, rumors, why: Why::Now | Why::Repair }
+                    if rumors.is_empty() =>
+                {
+                    if let Some(&to) = indices.get(to) {
+                        log.record_piece((*from, to), u64::from(*bytes), *t);
+                    }
+                }
                 Event::Send { to, bytes, rumors, .. } => {
                     if let Some(&to) = indices.get(to) {
                         log.record_datagram((*from, to), u64::from(*bytes), rumors);

@@ -26,6 +26,20 @@ pub struct Comparison {
     pub rows: Vec<RowFigures>,
     /// Differences between pairs of rows, grouped by their [`Effect`].
     pub gains: Vec<Gain>,
+    /// The reason why [`Row::Relays`] is missing, although the user did not exclude it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub relays_omitted: Option<Omission>,
+}
+
+/// Reason why a comparison has no figures for relays.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Omission {
+    /// The network has so many nodes or such long paths that the row is measured only on request.
+    Expensive,
+    /// In at least one run, the relays sent more than the links could carry.
+    Overloaded,
 }
 
 impl Comparison {
@@ -115,6 +129,19 @@ pub struct RowFigures {
     pub link_copies: Vec<f64>,
     /// Mean share of [`bytes`](Self::bytes) on each link, in bytes and in the same order.
     pub link_bytes: Vec<f64>,
+    /// The load of all datagrams. `None` in the files of earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub totals: Option<Totals<Estimate>>,
+}
+
+/// The load of the copies together with all other datagrams after the warm-up, such as acks, ids and pings.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Totals<T> {
+    /// Link crossings of the copies, plus those of the datagrams without a copy.
+    pub crossings: T,
+    /// Bytes including UDP and IP headers, summed over the links that they crossed.
+    pub bytes: T,
 }
 
 /// The one thing in which two compared rows differ.
@@ -129,6 +156,8 @@ pub enum Effect {
     Pruning,
     /// Adding ring links and repair to the trees.
     Repair,
+    /// Replacing the whole route with relays, which changes more than one thing.
+    Relays,
 }
 
 /// What one [`Effect`] gained: the differences between the row without the effect and the row with it.
@@ -146,4 +175,7 @@ pub struct Gain {
     pub time_ms: Difference,
     /// Difference in [`RowFigures::crossings`].
     pub crossings: Difference,
+    /// Differences in [`RowFigures::totals`]. `None` in the files of earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub totals: Option<Totals<Difference>>,
 }

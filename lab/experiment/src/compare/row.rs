@@ -25,6 +25,8 @@ pub enum Row {
     Pruned,
     /// Pruned trees with ring links and repair: all parts of mode matching.
     Repaired,
+    /// Relays, which mode matching uses if no neighbours are configured.
+    Relays,
 }
 
 /// The nodes to which a node sends its copies.
@@ -36,11 +38,13 @@ pub enum Targets {
     Overlay,
     /// The neighbours in the physical network.
     Neighbours,
+    /// Members that the relay route chooses by their round trips, without knowing the links.
+    Relays,
 }
 
 impl Row {
     /// All rows, in the order of the table.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::MembersTicks,
         Self::OverlayTicks,
         Self::NeighboursTicks,
@@ -49,6 +53,7 @@ impl Row {
         Self::NeighboursAtOnce,
         Self::Pruned,
         Self::Repaired,
+        Self::Relays,
     ];
 
     /// Returns the nodes to which a node of this row sends.
@@ -57,6 +62,7 @@ impl Row {
         match self {
             Self::MembersTicks | Self::MembersAtOnce => Targets::Members,
             Self::OverlayTicks | Self::OverlayAtOnce => Targets::Overlay,
+            Self::Relays => Targets::Relays,
             Self::NeighboursTicks | Self::NeighboursAtOnce | Self::Pruned | Self::Repaired => {
                 Targets::Neighbours
             }
@@ -69,10 +75,16 @@ impl Row {
         !matches!(self, Self::MembersTicks | Self::OverlayTicks | Self::NeighboursTicks)
     }
 
-    /// Returns whether the links are pruned to trees, which need a warm-up.
+    /// Returns whether the links are pruned to trees.
     #[must_use]
     pub const fn has_trees(self) -> bool {
         matches!(self, Self::Pruned | Self::Repaired)
+    }
+
+    /// Returns whether the nodes learn their routes, and then send each copy once. Such a row needs a warm-up, and sends
+    /// control messages in place of repeats.
+    pub(crate) const fn learns_routes(self) -> bool {
+        self.has_trees() || matches!(self, Self::Relays)
     }
 
     /// Returns the words for when and how a node of this row sends, as the table has them.
@@ -105,6 +117,7 @@ impl fmt::Display for Targets {
             Self::Members => "random members",
             Self::Overlay => "random overlay",
             Self::Neighbours => "neighbours",
+            Self::Relays => "relays",
         })
     }
 }

@@ -1,14 +1,14 @@
 //! Execution of all runs of a comparison, several at a time.
 
 use std::path::Path;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
 use super::error::{CompareError, RunFailure};
 use super::figures::{RowRuns, RunMeans, gains};
 use super::plan::{PROCESSES_MAX, RunSpec, Testbed};
 use super::processes::ProcessNodes;
-use super::result::{Comparison, FORMAT_VERSION};
+use super::result::{Comparison, FORMAT_VERSION, Omission};
 use super::row::Row;
 use super::script;
 use super::simulation::Simulation;
@@ -48,10 +48,25 @@ impl Testbed {
                 (ids.len(), cores.min(SIMULATED_AT_ONCE_MAX / self.nodes()))
             }
         };
+        // Relays that overload the links must not cost the user the other rows.
+        let is_overloaded = AtomicBool::new(false);
+        let is_dropped = |row| row == Row::Relays && is_overloaded.load(Ordering::SeqCst);
+        let run = |id: RunId| {
+            if !is_dropped(id.0) {
+                match self.run(id, program, progress) {
+                    Err(RunFailure::Overloaded) if self.rows.len() > 1 => {
+                        is_overloaded.store(true, Ordering::SeqCst)
+                    }
+                    result => return result,
+                }
+            }
+            Ok(RunMeans::default())
+        };
         let mut runs = Vec::new();
         for batch in ids.chunks(batch_len) {
-            runs.extend(run_in_parallel(batch, workers, &|id| self.run(id, program, progress))?);
+            runs.extend(run_in_parallel(batch, workers, &run)?);
         }
+        runs.retain(|&((row, _), _)| !is_dropped(row));
         runs.sort_by_key(|&(id, _)| id);
         let of_row = |runs: &[(RunId, RunMeans)]| RowRuns {
             row: runs[0].0.0,
@@ -64,6 +79,9 @@ impl Testbed {
             network: self.network.to_map(&self.intact_routes),
             rows: rows.iter().map(RowRuns::figures).collect(),
             gains: gains(&rows),
+            relays_omitted: is_dropped(Row::Relays)
+                .then_some(Omission::Overloaded)
+                .or(self.relays_omitted),
         })
     }
 

@@ -1,7 +1,7 @@
 //! The sequence of one run, independent of the kind of nodes.
 //!
 //! ```text
-//! all know all ─► warm-up of the trees ─► the failure ─► measured broadcasts, one at a time ─► the last repeats
+//! all know all ─► warm-up of the routes ─► the failure ─► measured broadcasts, one at a time ─► the last repeats
 //! ```
 
 use core::time::Duration;
@@ -11,11 +11,14 @@ use rumormill_sim::chance::{Chance, Part};
 use super::error::RunFailure;
 use super::log::RunLog;
 use super::plan::RunSpec;
+use super::row::Row;
 
 /// Time between two looks at the number of receivers.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Time that a node may take to request a broadcast that its tree did not bring.
 const REPAIR_TIME: Duration = Duration::from_secs(2);
+/// Number of ticks in a round of the relays' election of regions, as in the core.
+const ELECTION_ROUND_TICKS: u32 = 5;
 
 /// A cluster in which all nodes know each other, and whose datagrams follow the physical network.
 pub(super) trait Nodes: Sized {
@@ -43,16 +46,20 @@ pub(super) fn run(
     let (interval, diameter) = (testbed.interval(), testbed.routes().diameter);
     let mean_degree = testbed.degrees().sum::<usize>().div_ceil(testbed.nodes());
     let longest_repeats = repeat_time(spec, testbed.degrees().min().unwrap_or(1));
-    let repair = if spec.row.has_trees() { REPAIR_TIME } else { Duration::ZERO };
+    let repair = if spec.row.learns_routes() { REPAIR_TIME } else { Duration::ZERO };
     let timeout = longest_repeats + repair + 2 * interval + 3 * diameter;
     // In a large cluster, a node takes up its links at its first tick.
     nodes.pass(interval)?;
-    for origin in spec.warm_up_origins() {
+    for (number, origin) in spec.warm_up_origins().into_iter().enumerate() {
         nodes.broadcast(origin)?;
         wait_for_receivers(&mut nodes, testbed.nodes() - 1, timeout)?;
         wait_for_copies(&mut nodes, POLL_INTERVAL)?;
+        // The acks of the first broadcast reveal distant members, which starts the election.
+        if number == 0 && spec.row == Row::Relays {
+            nodes.pass(election_time(spec))?;
+        }
     }
-    if spec.row.has_trees() {
+    if spec.row.learns_routes() {
         wait_for_copies(&mut nodes, interval + diameter)?;
     }
     nodes.begin_measurement()?;
@@ -70,9 +77,19 @@ pub(super) fn run(
     nodes.end()
 }
 
+/// Returns the time in which relays form their regions.
+///
+/// A candidate waits for up to log2 n rounds. The nodes that have measured no round trip become candidates only when they
+/// learn of the first anchor, so that time passes twice. Further rounds let all nodes choose and announce their regions.
+fn election_time(spec: &RunSpec<'_>) -> Duration {
+    let testbed = spec.testbed;
+    let round = ELECTION_ROUND_TICKS * testbed.interval() + testbed.intact_routes.diameter;
+    round * (2 * testbed.nodes().ilog2() + 3)
+}
+
 /// Returns the time after its first receipt in which a node with this many links sends all its copies.
 fn repeat_time(spec: &RunSpec<'_>, degree: usize) -> Duration {
-    if spec.row.has_trees() {
+    if spec.row.learns_routes() {
         return spec.testbed.interval();
     }
     let fanout = u32::try_from(degree).unwrap_or(u32::MAX);

@@ -15,6 +15,7 @@ use super::error::RunFailure;
 use super::log::RunLog;
 use super::network::Flow;
 use super::plan::{KEY, PRESET, RunSpec};
+use super::row::Row;
 use super::script::Nodes;
 use super::wires::{Packet, Wires};
 use crate::experiment::{ClusterError, is_interrupted};
@@ -26,6 +27,9 @@ use crate::trace::{RumorTag, tag};
 const SEEN_FOR: Duration = Duration::from_secs(365 * 86_400);
 /// Number of ticks without a datagram after which a node without trees has certainly sent all its copies.
 const IDLE_TICKS: u32 = 4;
+/// Wait for a link at which a run with relays is given up. Relays ping and retransmit, so on links that are too narrow the
+/// unlimited queues would grow for ever.
+const RELAY_WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Observer of the simulator that records the run and collects the datagrams.
 #[derive(Debug, Default)]
@@ -45,9 +49,14 @@ impl Watch for Tap {
         let (from, Some(&to)) = (id.index(), self.indices.get(&to)) else { return };
         let rumors = node.last_datagram().rumors().iter();
         let rumors: Vec<_> = rumors.map(|&(id, copies)| (RumorTag(id.0), copies)).collect();
-        self.log.record_datagram((from, to), bytes.len() as u64, &rumors);
+        let has_copy = !rumors.is_empty() || node.last_datagram().pieces() > 0;
+        if has_copy && rumors.is_empty() {
+            self.log.record_piece((from, to), bytes.len() as u64, wall(at).0);
+        } else {
+            self.log.record_datagram((from, to), bytes.len() as u64, &rumors);
+        }
         let flow = Flow { from, to, label: self.label };
-        self.outbox.push(Packet { flow, bytes: bytes.into(), has_copy: !rumors.is_empty() });
+        self.outbox.push(Packet { flow, bytes: bytes.into(), has_copy });
         self.active_at[from] = at;
     }
 
@@ -99,11 +108,11 @@ impl<'a> Simulation<'a> {
 
     /// Pauses the nodes that have nothing to send, because their empty ticks would be nearly all the work on a long bus.
     ///
-    /// A node keeps the phase of its ticks across a pause, so the figures do not change. Nodes with trees have other
+    /// A node keeps the phase of its ticks across a pause, so the figures do not change. Trees and relays have other
     /// timers, and never pause.
     fn pause_idle_nodes(&mut self) {
         let (now, idle_time) = (self.world.now(), IDLE_TICKS * self.spec.testbed.interval());
-        if now < self.next_sweep || self.spec.row.has_trees() {
+        if now < self.next_sweep || self.spec.row.learns_routes() {
             return;
         }
         self.next_sweep = now + 4 * idle_time;
@@ -130,6 +139,9 @@ impl Nodes for Simulation<'_> {
         loop {
             if is_interrupted() {
                 return Err(ClusterError::Interrupted.into());
+            }
+            if self.spec.row == Row::Relays && self.wires.longest_wait > RELAY_WAIT_MAX {
+                return Err(RunFailure::Overloaded);
             }
             self.pause_idle_nodes();
             let now = self.world.now();
@@ -182,6 +194,7 @@ impl Nodes for Simulation<'_> {
             self.world.crash(ProcessId::new(node));
         }
         self.warm_up_control_bytes = self.control_bytes();
+        self.world.watch_mut().log.overhead.clear();
         Ok(())
     }
 

@@ -51,7 +51,7 @@ fn check_crossings(topology: Topology, distance: f64) {
     const COPIES: f64 = NODES * 8.0;
     let rows = Row::ALL.into_iter().filter(|row| row.targets() != Targets::Overlay).collect();
     let mut fixed = Plan { rows, ..plan(topology, 16) };
-    fixed.rows.retain(|&row| row != Row::Repaired);
+    fixed.rows.retain(|&row| row != Row::Repaired && row != Row::Relays);
     // One overlay has only 15 to 32 links, so the mean needs many overlays.
     let mut overlays =
         Plan { rows: vec![Row::OverlayTicks, Row::OverlayAtOnce], ..plan(topology, 16) };
@@ -61,7 +61,7 @@ fn check_crossings(topology: Topology, distance: f64) {
         let copies = if figures.row == Row::Pruned { NODES - 1.0 } else { COPIES };
         let (percent, per_copy) = match figures.row.targets() {
             Targets::Neighbours => (0.0, 1.0),
-            Targets::Members | Targets::Overlay => (3.0, distance),
+            Targets::Members | Targets::Overlay | Targets::Relays => (3.0, distance),
         };
         assert_within(percent, figures.copies.mean, copies, &what);
         assert_within(percent, figures.crossings.mean, copies * per_copy, &what);
@@ -90,7 +90,7 @@ fn crossings_on_a_hypercube_follow_the_closed_forms() {
 fn on_a_complete_network_with_equal_delays_matching_gains_nothing() {
     let sizes: &[usize] = if crate::is_whole() { &[4, 16, 32] } else { &[4, 16] };
     for &nodes in sizes {
-        let comparison = run(plan(Topology::Full, nodes));
+        let comparison = run(Plan { rows: Row::ALL[..7].to_vec(), ..plan(Topology::Full, nodes) });
         let matching = comparison.gains.iter().filter(|gain| gain.effect == Effect::Matching);
         assert_eq!(matching.clone().count(), 4);
         for gain in matching {
@@ -204,6 +204,47 @@ fn a_narrow_link_adds_the_time_of_transmission_to_every_hop() {
     let bytes_per_copy = figures.bytes.mean / figures.crossings.mean;
     assert_within(2.0, bytes_per_copy, 10_000.0, "bytes");
     assert_within(1.0, figures.time_ms.mean, 4.0 * (10.0 + bytes_per_copy * 8.0 / 1_000.0), "time");
+}
+
+fn relay_plan(topology: Topology, nodes: usize) -> Plan {
+    let mut plan = Plan { rows: vec![Row::Pruned, Row::Relays], ..plan(topology, nodes) };
+    (plan.setup.repeats, plan.setup.broadcasts) = (2, 2);
+    plan
+}
+
+#[test]
+fn relays_pay_for_their_longer_paths_and_for_their_acks() {
+    // Without delays there is one region, whose nodes send no pings, and the origin serves each node directly.
+    let comparison =
+        run(Plan { link_delay: Some(Duration::ZERO), ..relay_plan(Topology::Hypercube, 8) });
+    let relays = comparison.figures(Row::Relays).unwrap();
+    let totals = relays.totals.unwrap();
+    assert_within(0.0, relays.copies.mean, 7.0, "copies");
+    assert_within(0.0, totals.crossings.mean, 2.0 * 12.0, "each copy has an ack");
+    assert!(totals.bytes.mean > relays.bytes.mean + 12.0 * 28.0, "{relays:?}");
+    let text = comparison.to_text(1_000);
+    assert!(text.contains("adds 5 link crossings (71 %, from 7 to 12). Counting acks"), "{text}");
+}
+
+#[test]
+fn all_pieces_of_a_relayed_payload_count_as_bytes_of_one_copy() {
+    let mut plan = relay_plan(Topology::Full, 4);
+    plan.setup.payload_bytes = 5_000;
+    let relays = run(plan).rows.remove(1);
+    assert_within(0.0, relays.copies.mean, 3.0, "copies");
+    assert!((15_000.0..17_500.0).contains(&relays.bytes.mean), "{relays:?}");
+}
+
+#[test]
+fn a_missing_row_of_relays_has_a_reason() {
+    let large = Testbed::new(plan(Topology::Hypercube, 128)).unwrap();
+    assert_eq!((large.rows.len(), large.relays_omitted), (7, Some(Omission::Expensive)));
+    assert_eq!(Testbed::new(relay_plan(Topology::Hypercube, 128)).unwrap().rows.len(), 2);
+    let mut narrow = relay_plan(Topology::Bus, 32);
+    narrow.setup.link_bits_per_second = Some(8_000);
+    let comparison = run(narrow);
+    assert_eq!(comparison.rows.len(), 1);
+    assert!(comparison.legend().contains("Relays lose here"));
 }
 
 #[test]

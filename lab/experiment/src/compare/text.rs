@@ -7,7 +7,7 @@ use kv_config::settings::preset_config;
 use kv_config::table::{Column, Sheet};
 
 use super::plan::{PRESET, WARM_UP_BROADCASTS, copies_per_node};
-use super::result::{Comparison, Effect, Failure, Gain, RowFigures, Setup};
+use super::result::{Comparison, Effect, Failure, Gain, Omission, RowFigures, Setup, Totals};
 use super::row::Row;
 use crate::columns::{Field, sheet};
 use crate::metrics::Runtime;
@@ -106,7 +106,7 @@ impl Comparison {
         let nodes = self.network.nodes.len();
         let copies = copies_per_node(nodes, self.fanouts().into_iter().max()?);
         Some(format!(
-            " In every row, a node's fanout is its number of links ({fanout}), and it sends {copies} copies unless \
+            " Except with relays, a node's fanout is its number of links ({fanout}), and it sends {copies} copies unless \
              it prunes. Classic gossip would have a fanout of {} and send {} copies.",
             preset_config(PRESET).gossip_fanout,
             copies_per_node(nodes, 1)
@@ -185,11 +185,24 @@ impl Comparison {
             "Figures are per broadcast, and the time ends when {time}. A copy crosses each link on its path. The \
              busiest link is the one that most copies cross{bytes}. The random overlay is the physical graph with its \
              nodes shuffled. ± is the 95 % confidence interval over the {} runs; times and crossings without ± were \
-             the same in all runs.{caveat}{advice}{}{}",
+             the same in all runs.{caveat}{advice}{}{}{}",
             self.setup.repeats,
             self.miss_remark().unwrap_or_default(),
-            self.machine_remark().unwrap_or_default()
+            self.machine_remark().unwrap_or_default(),
+            self.omission_remark().map(|text| format!(" {text}")).unwrap_or_default()
         )
+    }
+
+    /// Says why the row for relays is missing.
+    pub(crate) fn omission_remark(&self) -> Option<&'static str> {
+        Some(match self.relays_omitted? {
+            Omission::Expensive => {
+                "Relays take long to measure on this network: pass --rows pruned,relays to see them."
+            }
+            Omission::Overloaded => {
+                "Relays lose here, and have no row: they overloaded a link until its queue exceeded a minute."
+            }
+        })
     }
 
     /// Returns a remark if the machine, and not the network, caused much of the time of processes.
@@ -226,6 +239,7 @@ impl Comparison {
             Effect::Matching => {
                 format!("Instead of {}, {}", gain.before.targets(), gain.after.timing())
             }
+            Effect::Relays => format!("Instead of {}", gain.rival()),
             Effect::AtOnce | Effect::Pruning | Effect::Repair => {
                 format!("With {}", gain.after.targets())
             }
@@ -248,7 +262,17 @@ impl Comparison {
                 kilobytes(figures.control_bytes.mean)
             )
         });
-        format!("{condition}: {}.{}", clauses.join("; "), control.unwrap_or_default())
+        let totals = gain.totals.filter(|it| {
+            gain.effect == Effect::Relays && it.bytes.verdict != Verdict::NotComparable
+        });
+        let totals = totals.map(|Totals { crossings, bytes }| {
+            format!(
+                " Counting acks, ids and pings too: {}; {}.",
+                clause(&crossings, "link crossings", ""),
+                clause(&bytes.in_thousands(), "bytes", " kB")
+            )
+        });
+        format!("{condition}: {}.{}", clauses.join("; "), control.or(totals).unwrap_or_default())
     }
 
     /// Returns the whole result as text for a terminal of this many columns.
@@ -276,6 +300,9 @@ fn heading(effect: Effect) -> String {
             "Pruning, after forwarding at once, on trees warmed by {WARM_UP_BROADCASTS} broadcasts per origin"
         ),
         Effect::Repair => "Ring links and repair, added to the pruned trees".to_owned(),
+        Effect::Relays => {
+            "Relays: the default route, which needs no configured neighbours".to_owned()
+        }
     }
 }
 
@@ -331,6 +358,15 @@ fn counted(count: usize, noun: &str) -> String {
 }
 
 impl Gain {
+    /// Names the route with which relays are compared.
+    pub(crate) const fn rival(&self) -> &'static str {
+        match self.before {
+            Row::Pruned => "neighbours with pruning",
+            Row::Repaired => "neighbours with repair",
+            _ => "random members at ticks",
+        }
+    }
+
     /// Returns whether the difference in the reached nodes is worth a statement: the runs show it, or it is too large
     /// for a comparison of the other figures.
     pub(crate) fn differs_in_reach(&self) -> bool {
@@ -340,6 +376,13 @@ impl Gain {
 }
 
 impl Difference {
+    /// Converts a difference in bytes to kilobytes.
+    fn in_thousands(self) -> Self {
+        let [before, after, change] =
+            [self.before, self.after, self.change].map(Estimate::in_thousands);
+        Self { before, after, change, ..self }
+    }
+
     /// Returns the size of the change in whole percent of the former value, which must not be zero. A saving is never
     /// rounded up to 100 %, which would say that nothing is left.
     pub(crate) fn percent(&self) -> f64 {
@@ -349,6 +392,11 @@ impl Difference {
 }
 
 impl Estimate {
+    /// Converts bytes to kilobytes.
+    pub(crate) fn in_thousands(self) -> Self {
+        Self { mean: self.mean / 1e3, ci95: self.ci95 / 1e3 }
+    }
+
     /// Returns the number of decimals that the uncertainty justifies.
     fn decimals(self) -> usize {
         let is_whole = (self.mean - self.mean.round()).abs() < ROUNDING;

@@ -17,7 +17,7 @@ use super::network::{Flow, Routes};
 pub(super) struct Packet {
     pub(super) flow: Flow,
     pub(super) bytes: Box<[u8]>,
-    /// Whether the datagram carries a copy of a broadcast.
+    /// Whether the datagram carries a copy of a broadcast, or a piece of one.
     pub(super) has_copy: bool,
 }
 
@@ -32,12 +32,22 @@ pub(super) struct Wires<'a> {
     in_transit: BTreeMap<(Instant, u64), (usize, Packet)>,
     sequence: u64,
     copies_in_transit: usize,
+    /// The longest time for which a datagram has had to wait for a link.
+    pub(super) longest_wait: Duration,
 }
 
 impl<'a> Wires<'a> {
     pub(super) fn new(routes: &'a Routes, bits_per_second: Option<u64>) -> Self {
         let (busy_until, in_transit) = (BTreeMap::new(), BTreeMap::new());
-        Self { routes, bits_per_second, busy_until, in_transit, sequence: 0, copies_in_transit: 0 }
+        Self {
+            routes,
+            bits_per_second,
+            busy_until,
+            in_transit,
+            sequence: 0,
+            copies_in_transit: 0,
+            longest_wait: Duration::ZERO,
+        }
     }
 
     /// Sends a datagram. It is lost if no path leads to its receiver.
@@ -90,6 +100,7 @@ impl<'a> Wires<'a> {
         let transmission =
             Duration::from_micros((bits * 1_000_000).div_ceil(bits_per_second.max(1)));
         let busy_until = self.busy_until.entry((node, hop.to)).or_insert(now);
+        self.longest_wait = self.longest_wait.max(busy_until.saturating_since(now));
         *busy_until = now.max(*busy_until) + transmission;
         Some((*busy_until + Duration::from_micros(hop.delay_us), hop.to))
     }

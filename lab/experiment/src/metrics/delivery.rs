@@ -187,7 +187,7 @@ impl Upkeep {
                         since = Some((*t, counters));
                         with_copies = 0;
                     }
-                    (Event::Send { bytes, .. }, _) => {
+                    (Event::Send { bytes, rumors, .. }, _) if !rumors.is_empty() => {
                         with_copies = with_copies.saturating_add((*bytes).into());
                     }
                     (Event::End { t, counters }, Some((start, before))) => {

@@ -105,7 +105,7 @@ pub enum Event {
         /// Number of links from the creator, including the last one. `None` if the wire format lacks it.
         hop: Option<u32>,
     },
-    /// The node sent a datagram with copies of rumours.
+    /// The node sent a datagram with copies of rumours. The nodes of a comparison also record their other datagrams.
     Send {
         /// Time of sending.
         t: u64,

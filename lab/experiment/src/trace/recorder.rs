@@ -51,13 +51,15 @@ pub struct Recorder<W: Write> {
     told_left: Option<u32>,
     /// Whether events may wait in memory until the end, which saves a system call for each.
     is_buffered: bool,
+    /// Whether datagrams without a rumour are recorded too, from the beginning of the measurement.
+    pub(crate) records_overhead: bool,
 }
 
 impl<W: Write> Recorder<W> {
     /// Creates a recorder for a node in the given mode.
     #[must_use]
     pub const fn new(mode: Mode, trace: Option<TraceWriter<W>>) -> Self {
-        Self { mode, trace, told_left: None, is_buffered: true }
+        Self { mode, trace, told_left: None, is_buffered: true, records_overhead: false }
     }
 
     /// Records the beginning of the measurement.
@@ -130,7 +132,8 @@ impl<W: Write + Debug> Observer for Recorder<W> {
             return;
         }
         self.note_said(at, to, datagram.said());
-        if datagram.rumors().is_empty() {
+        let wants_all = self.records_overhead && self.told_left.is_some();
+        if datagram.rumors().is_empty() && !wants_all {
             return;
         }
         let rumors = datagram.rumors().iter().map(|&(id, copies)| (RumorTag(id.0), copies));

@@ -2,10 +2,82 @@
 
 use indexmap::IndexSet;
 
-use crate::compare::{Comparison, Difference, Effect, Estimate, Gain, Targets, Verdict};
+use super::network::{colour, missed};
+use crate::compare::{
+    Comparison, Difference, Effect, Estimate, Gain, Row, RowFigures, Targets, Verdict,
+};
 use crate::markup::escaped;
 use crate::metrics::Runtime;
 use crate::topology::Topology;
+
+/// Renders the top of the page: the verdicts on matching and on relays, and bars for the rows that users can choose.
+pub(super) fn overview(comparison: &Comparison) -> String {
+    let gains = || comparison.gains.iter();
+    let first = gains().find(|gain| gain.effect != Effect::Relays);
+    let relays = gains().rfind(|gain| gain.effect == Effect::Relays);
+    let mut verdicts: String = first.into_iter().chain(relays).map(headline).collect();
+    verdicts.extend(comparison.omission_remark().map(|text| format!("<p>{text}</p>\n")));
+    let is_shown = |row: Row| {
+        first.is_none_or(|gain| row == gain.before || row == gain.after) || row.learns_routes()
+    };
+    let rows: Vec<_> = comparison.rows.iter().filter(|figures| is_shown(figures.row)).collect();
+    let chart = |title: &str, figure: fn(&RowFigures) -> Option<Estimate>| {
+        let values: Vec<Estimate> = rows.iter().map(|row| figure(row)).collect::<Option<_>>()?;
+        let scale_max = values.iter().map(|it| it.mean + it.ci95).fold(0.0, f64::max);
+        let labelled = |(figures, value): (&&RowFigures, Estimate)| {
+            let remark = missed(figures).map(|text| format!(". <b>{text}</b>")).unwrap_or_default();
+            format!(
+                "<p class=\"way\">{}{remark}</p>\n{}",
+                figures.row,
+                bar(colour(figures), value, scale_max)
+            )
+        };
+        Some(card(title, &rows.iter().zip(values).map(labelled).collect::<String>()))
+    };
+    let charts = [
+        chart("Link crossings of the copies", |row| Some(row.crossings)),
+        chart("Time until the last receipt, ms", |row| Some(row.time_ms)),
+        chart("kB on all links, with acks and ids", |row| Some(row.totals?.bytes.in_thousands())),
+    ];
+    format!(
+        "{verdicts}<div class=\"cards\">\n{}</div>\n",
+        charts.into_iter().flatten().collect::<String>()
+    )
+}
+
+/// States the verdicts on one pair of rows.
+fn headline(gain: &Gain) -> String {
+    let subject = match gain.effect {
+        Effect::Relays => format!("The default relays instead of {}", gain.rival()),
+        Effect::Matching => format!("Neighbours instead of {}", gain.before),
+        effect => format!("With {}", describe(effect).0),
+    };
+    let phrase = |figure: &str, it: Difference| {
+        let percent = match it.before.mean > 0.0 {
+            true => format!("{}&nbsp;% ", it.percent()),
+            false => String::new(),
+        };
+        match it.verdict {
+            Verdict::Gain => format!("<b class=\"matching\">{percent}less {figure}</b>"),
+            Verdict::Loss => format!("<b class=\"loss\">{percent}more {figure}</b>"),
+            Verdict::Equal => format!("<b>equal {figure}</b>"),
+            Verdict::NotShown | Verdict::NotComparable => {
+                format!("no clear difference in {figure}")
+            }
+        }
+    };
+    let mut phrases =
+        vec![phrase("load from copies", gain.crossings), phrase("time", gain.time_ms)];
+    let totals = gain.totals.filter(|_| gain.after.learns_routes());
+    phrases.extend(totals.map(|totals| phrase("traffic in bytes", totals.bytes)));
+    if gain.time_ms.verdict == Verdict::NotComparable {
+        let direction = if gain.reached_percent.change.mean < 0.0 { "fewer" } else { "more" };
+        phrases = vec![format!(
+            "<b>{direction} nodes were reached</b>, so load and time are not comparable"
+        )];
+    }
+    format!("<p>{subject}: {}.</p>\n", phrases.join(", "))
+}
 
 /// Renders one card for each measured effect, and one that says how sure the answers are.
 pub(super) fn summary(comparison: &Comparison) -> String {
@@ -63,6 +135,10 @@ const fn describe(effect: Effect) -> (&'static str, &'static str) {
         Effect::Repair => (
             "repair",
             "Nodes add links to the pruned trees, and ask for broadcasts that they have missed.",
+        ),
+        Effect::Relays => (
+            "relaying",
+            "Nodes know no links. They form regions by their round trips, and acknowledge every copy.",
         ),
     }
 }
@@ -123,6 +199,7 @@ fn condition(pairs: &[&Gain], all: &[Gain]) -> String {
         Effect::Matching if is_named_by_timing => list(&timing),
         Effect::Matching => list(&|gain| format!("against {} {}", targets(gain), timing(gain))),
         Effect::AtOnce => list(&|gain| format!("with {}", targets(gain))),
+        Effect::Relays => list(&|gain| format!("against {}", gain.rival())),
         Effect::Pruning | Effect::Repair => String::new(),
     }
 }
@@ -214,25 +291,27 @@ pub(super) fn pairs(comparison: &Comparison) -> String {
         return html;
     }
     format!(
-        "<h2 id=\"pairs\">Each pair of rows</h2>\n<p class=\"notes\">The two rows of a pair differ in one thing. The upper bar is \
+        "<h2 id=\"pairs\">Each pair of rows</h2>\n<p class=\"notes\">The two rows of a pair differ in one thing, or with relays in the whole route. \
+         The upper bar is \
          the row without it, and the lower bar the row with it. A line across the end of a bar, like ±, is the \
          95&nbsp;% confidence interval. A blue bar is a gain, and a red bar a loss.</p>\n{html}"
     )
 }
 
-fn bars(figure: &str, difference: &Difference, scale_max: f64) -> String {
+fn bar(class: &str, estimate: Estimate, scale_max: f64) -> String {
     let percent =
         |value: f64| 100.0 * value.min(scale_max).max(0.0) / scale_max.max(f64::MIN_POSITIVE);
-    let bar = |class: &str, estimate: Estimate| {
-        let Estimate { mean, ci95 } = estimate;
-        format!(
-            "<div class=\"bar {class}\"><span>{estimate}</span><svg aria-hidden=\"true\">\
-             <rect width=\"{:.1}%\" height=\"14\"/><line x1=\"{:.1}%\" x2=\"{:.1}%\" y1=\"7\" y2=\"7\"/></svg></div>\n",
-            percent(mean),
-            percent(mean - ci95),
-            percent(mean + ci95)
-        )
-    };
+    let Estimate { mean, ci95 } = estimate;
+    format!(
+        "<div class=\"bar {class}\"><span>{estimate}</span><svg aria-hidden=\"true\">\
+         <rect width=\"{:.1}%\" height=\"14\"/><line x1=\"{:.1}%\" x2=\"{:.1}%\" y1=\"7\" y2=\"7\"/></svg></div>\n",
+        percent(mean),
+        percent(mean - ci95),
+        percent(mean + ci95)
+    )
+}
+
+fn bars(figure: &str, difference: &Difference, scale_max: f64) -> String {
     let after = match difference.verdict {
         Verdict::Gain => "gain",
         Verdict::Loss => "loss",
@@ -240,7 +319,7 @@ fn bars(figure: &str, difference: &Difference, scale_max: f64) -> String {
     };
     format!(
         "<div class=\"bars\"><span class=\"notes\">{figure}</span>\n{}{}</div>\n",
-        bar("", difference.before),
-        bar(after, difference.after)
+        bar("", difference.before, scale_max),
+        bar(after, difference.after, scale_max)
     )
 }

@@ -5,7 +5,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `answers` | the short answers at the top, and the bars for each pair of rows |
+//! | `answers` | the verdicts and short answers at the top, and the bars for each pair of rows |
 //! | `network` | the drawings of the physical network |
 //! | `layout` | the positions of the nodes in those drawings |
 
@@ -25,6 +25,7 @@ pub fn render(comparison: &Comparison) -> String {
     let body = format!(
         include_str!("page.html"),
         conditions = escaped(&comparison.conditions()),
+        overview = answers::overview(comparison),
         answers = answers::summary(comparison),
         network = network::section(comparison),
         pairs = answers::pairs(comparison),

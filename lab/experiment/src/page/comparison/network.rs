@@ -42,7 +42,9 @@ pub(super) fn section(comparison: &Comparison) -> String {
 /// To renew the manual's picture, run `kv-lab compare --runtime sim`, and copy its `comparison.svg` to `docs/drawings`.
 pub(crate) fn picture(comparison: &Comparison) -> String {
     const MARGIN: f64 = 16.0;
-    let rows = rows_to_draw(comparison);
+    let mut rows = rows_to_draw(comparison);
+    // With a fourth drawing, the text would be too small to read at the width of a page.
+    rows.truncate(3);
     let drawing = NetworkDrawing::new(comparison, &rows);
     let (mut panels, mut width) = (String::new(), 0.0);
     for figures in rows {
@@ -74,16 +76,17 @@ pub(crate) fn picture(comparison: &Comparison) -> String {
     )
 }
 
-/// Selects random targets, the neighbours with the same timing if possible, and the neighbours with trees.
+/// Selects random targets, the neighbours with the same timing if possible, the neighbours with trees, and relays.
 fn rows_to_draw(comparison: &Comparison) -> Vec<&RowFigures> {
     let rows = || comparison.rows.iter();
-    let random = rows().find(|figures| figures.row.targets() != Targets::Neighbours);
+    let random =
+        rows().find(|figures| matches!(figures.row.targets(), Targets::Members | Targets::Overlay));
     let is_immediate = random.is_some_and(|figures| figures.row.is_immediate());
     let matching = rows()
         .filter(|figures| figures.row.targets() == Targets::Neighbours && !figures.row.has_trees())
         .min_by_key(|figures| figures.row.is_immediate() != is_immediate);
     let trees = rows().rfind(|figures| figures.row.has_trees());
-    [random, matching, trees].into_iter().flatten().collect()
+    [random, matching, trees, comparison.figures(Row::Relays)].into_iter().flatten().collect()
 }
 
 /// The positions, links and scale that the drawings of a page share.
@@ -159,6 +162,7 @@ impl<'a> NetworkDrawing<'a> {
             Row::MembersTicks => &classic,
             Row::Pruned => "Matching, with pruning",
             Row::Repaired => "Matching, with pruning and repair",
+            Row::Relays => "Relays, without configured neighbours",
             row if row.targets() == Targets::Neighbours => "Matching",
             _ => "Not matching",
         };
@@ -284,12 +288,16 @@ impl<'a> NetworkDrawing<'a> {
 }
 
 /// Returns the name of a row's colour in the style sheet.
-fn colour(figures: &RowFigures) -> &'static str {
-    if figures.row.targets() == Targets::Neighbours { "matching" } else { "classic" }
+pub(super) const fn colour(figures: &RowFigures) -> &'static str {
+    match figures.row.targets() {
+        Targets::Neighbours => "matching",
+        Targets::Members | Targets::Overlay => "classic",
+        Targets::Relays => "ink",
+    }
 }
 
 /// Returns a warning if a row did not reach all nodes.
-fn missed(figures: &RowFigures) -> Option<String> {
+pub(super) fn missed(figures: &RowFigures) -> Option<String> {
     let percent = (figures.reached_percent.mean * 10.0).floor() / 10.0;
     (percent < 100.0).then(|| format!("Only {percent} % of the nodes were reached."))
 }

@@ -23,6 +23,7 @@ fn comparison(topology: Topology, nodes: usize) -> Comparison {
         control_bytes: exact(0.0),
         link_copies: vec![load; links.len()],
         link_bytes: vec![load; links.len()],
+        totals: None,
     };
     Comparison {
         format: FORMAT_VERSION,
@@ -44,6 +45,7 @@ fn comparison(topology: Topology, nodes: usize) -> Comparison {
             longest_path_ms: 40.0,
         },
         gains: Vec::new(),
+        relays_omitted: None,
     }
 }
 
@@ -121,6 +123,7 @@ fn the_short_answers_keep_gains_losses_and_overlaps_apart() {
         reached_percent: difference(100.0, Verdict::Equal),
         time_ms,
         crossings: difference(crossings, Verdict::Gain),
+        totals: None,
     };
     let mut mixed = comparison(Topology::Ring, 16);
     mixed.gains = vec![
@@ -131,6 +134,7 @@ fn the_short_answers_keep_gains_losses_and_overlaps_apart() {
     let words = html.split('<').map(|part| part.split_once('>').map_or("", |(_, text)| text));
     let text = words.collect::<String>().replace("&nbsp;", " ");
     for sentence in [
+        "Neighbours instead of random members, at ticks: 75 % less load from copies, 80 % more time.",
         "On this ring of 16 nodes, with links of 10 ms:",
         "Time: 80 % more (by 80 ± 5 ms) when nodes wait for ticks; \
          no difference is shown when nodes forward at once.",
