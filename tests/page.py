@@ -388,6 +388,13 @@ def drive(path, checks):
         browser.quit()
 
 
+def check_first_screen(browser: webdriver.Chrome, *selectors: str) -> None:
+    """The first element of each selector is wholly visible without scrolling."""
+    for selector in selectors:
+        box = browser.find_element(By.CSS_SELECTOR, selector).rect
+        assert box["y"] + box["height"] <= browser.execute_script("return innerHeight"), (selector, box)
+
+
 def drive_comparison(path):
     """The page of a comparison answers its questions, and fits a desktop and a phone. Only its table may scroll."""
     browser = start_browser()
@@ -396,6 +403,7 @@ def drive_comparison(path):
             metrics = {"width": width, "height": 844, "deviceScaleFactor": 1, "mobile": not side_by_side}
             browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", metrics)
             browser.get(path.resolve().as_uri())
+            check_first_screen(browser, "#overview > p", "#overview .panel")
             answers = browser.find_element(By.ID, "answers").text
             for question in ("What does matching gain?", "What does forwarding at once gain?", "How sure is that?"):
                 assert question in answers, answers
@@ -414,7 +422,7 @@ def drive_comparison(path):
 
 
 def drive_suite(path):
-    """The first screen of the suite's page has both verdicts for each topology, on a desktop and on a phone."""
+    """The first screen of the suite's page has the verdicts for each topology and a plot, on a desktop and on a phone."""
     browser = start_browser()
     try:
         for width in (1200, 390):
@@ -424,8 +432,11 @@ def drive_suite(path):
             cards = browser.find_elements(By.CSS_SELECTOR, "#verdicts .panel")[:3]
             for topology, card in zip(("hypercube", "bus", "ring"), cards, strict=True):
                 assert all(word in card.text for word in (topology, "faster", "cheaper")), card.text
-                assert card.rect["y"] + card.rect["height"] <= metrics["height"], card.rect
-            assert len(browser.find_elements(By.CSS_SELECTOR, "figure svg")) == 2 * 3
+            lines = browser.find_elements(By.CSS_SELECTOR, "#overview li")
+            for topology, line in zip(("hypercube", "bus", "ring"), lines, strict=True):
+                assert all(word in line.text for word in (topology, "time", "copies between quarters")), line.text
+            check_first_screen(browser, "#overview", "figure")
+            assert len(browser.find_elements(By.CSS_SELECTOR, "figure svg")) == 3 * 3
             assert browser.execute_script("return document.documentElement.scrollWidth") <= width
         print(f"{path}: {path.stat().st_size} bytes, ok", flush=True)
     finally:

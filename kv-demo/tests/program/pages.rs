@@ -137,8 +137,11 @@ fn the_suite_is_misled_neither_by_the_order_of_the_starts_nor_by_its_window() {
         "experiment --suite thesis --topology bus --dim 4 --modes classic,thesis-matching --out",
     );
     // In both modes, each of the 16 nodes sends 20 copies in the end.
-    for words in ["classic is faster:", "The load is equal:", " 320 copies in "] {
-        assert!(text.contains(words) && page.contains(words), "{words}: {text}");
+    for words in ["classic is faster:", "The numbers of copies are equal:", " 320 copies in "] {
+        assert!(page.contains(words), "{words}: {page}");
+    }
+    for words in ["thesis-matching classic bus 16 +", " % equal -", " 320 copies"] {
+        assert!(text.contains(words), "{words}: {text}");
     }
     assert!(!text.contains("order of the starts"), "{text}");
     assert_eq!(run("report"), (text, page));

@@ -84,6 +84,12 @@ impl Delay {
         (self == Self::Regions).then(|| (0..nodes).map(|node| region_of(node, nodes)).collect())
     }
 
+    /// Quarter of each node in the network of the thesis. `None` for other delays.
+    pub(crate) fn quarters(self, nodes: usize) -> Option<Vec<usize>> {
+        let Latency::Groups { size, .. } = self.latency(nodes) else { return None };
+        Some((0..nodes).map(|node| node / size).collect())
+    }
+
     /// Simulated network for this number of nodes, without loss.
     pub(crate) fn network(self, nodes: usize) -> Network {
         let jitter = if self == Self::Regions { REGIONS_JITTER } else { Duration::ZERO };

@@ -165,7 +165,7 @@ impl Batch<'_> {
         }
         let mut progress = |stage| self.bar.set_message(message(label, &plan.file.run, stage));
         execute(plan, &mut progress)?;
-        run::conclude(plan, self.keep)
+        run::conclude(plan, self.keep, self.extra.is_suite)
     }
 }
 

@@ -17,7 +17,8 @@ use crate::conditions::Conditions;
 use crate::metrics::{Run, RunFigures};
 use crate::plot::{self, TimeAxis};
 use crate::report::{
-    self, Barrier, ExtraResults, Flood, HostClock, HostedRun, Placement, Results, Setup,
+    self, Barrier, ExtraResults, Flood, HostClock, HostedRun, Placement, QuarterCopies, Results,
+    Setup,
 };
 use crate::topology::{self, Graph, RoundTrips, SourceError, Topology};
 use crate::world::{Delay, WorldPlan};
@@ -155,8 +156,11 @@ pub(super) fn write_results<'a>(
     let records = read_records(&run_dirs)?;
     let common_settings = common_settings(&records);
     let observed = Some(observation::sum_up(&records, unused_delays(out, &records)?));
+    let setup = read_setup(out)?;
+    let quarter_copies =
+        if setup.is_suite { quarter_copies(&run_dirs, &records)? } else { Vec::new() };
     let extra =
-        ExtraResults { setup: read_setup(out)?, placements: placements(&run_dirs)?, observed };
+        ExtraResults { setup, placements: placements(&run_dirs)?, observed, quarter_copies };
     let version = env!("CARGO_PKG_VERSION").to_owned();
     let versions = BTreeMap::from([("kv-demo".to_owned(), version)]);
     let mut results = Results::new(versions, floods, figures);
@@ -172,6 +176,21 @@ pub(super) fn write_results<'a>(
         report::write_file(&out.join(drawing.file_name), &drawing.svg)?;
     }
     Ok(results)
+}
+
+/// Collects the copies between quarters from the runs that have this figure.
+fn quarter_copies(
+    run_dirs: &[&Path],
+    records: &[RunRecord],
+) -> Result<Vec<QuarterCopies>, ExperimentError> {
+    let mut all = Vec::new();
+    for (dir, RunRecord { file, .. }) in run_dirs.iter().zip(records) {
+        let failed = |error| ExperimentError::Run { label: dir.display().to_string(), error };
+        let Run { topology, nodes, mode, repeat, .. } = file.run;
+        let copies = run::quarter_copies(dir, file).map_err(failed)?;
+        all.extend(copies.map(|copies| QuarterCopies { topology, nodes, mode, repeat, copies }));
+    }
+    Ok(all)
 }
 
 /// Summarises where the nodes of runs on several hosts ran.

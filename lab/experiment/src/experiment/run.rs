@@ -15,7 +15,8 @@ use super::hosts::HostSpec;
 use crate::agent::job::trace_path;
 use crate::conditions::Conditions;
 use crate::metrics::{
-    MetricsError, Outage, Run, RunFigures, Scene, copies_between_hosts, measure_all,
+    MetricsError, Outage, Run, RunFigures, Scene, copies_between_hosts, copies_between_quarters,
+    measure_all,
 };
 use crate::report::{Barrier, HostClock, HostCopies, RunCounts, offset_of};
 use crate::topology::Graph;
@@ -183,27 +184,50 @@ pub enum Stage {
 /// [`RunError`] if files are missing or invalid.
 pub fn measure_again(dir: &Path, graph: &Graph) -> Result<Vec<RunFigures>, RunError> {
     let file = read_run_file(dir)?;
-    // Messages without a copy matter only for the animation, and may be half of all events.
-    let traces = read_traces(dir, &file, |event| !matches!(event, Event::Tell { .. }))?;
+    measure(dir, &file, graph, &read_copies(dir, &file)?)
+}
+
+/// Reads the traces without the messages that carry no copy. Those matter only for the animation, and may be half of
+/// all events.
+fn read_copies(dir: &Path, file: &RunFile) -> Result<Vec<Trace>, RunError> {
+    read_traces(dir, file, |event| !matches!(event, Event::Tell { .. }))
+}
+
+fn measure(
+    dir: &Path,
+    file: &RunFile,
+    graph: &Graph,
+    traces: &[Trace],
+) -> Result<Vec<RunFigures>, RunError> {
     let figures = figures_path(dir);
     // If the removal of traces was interrupted, a part of them remains, but the stored results are complete.
     if traces.len() < file.run.nodes as usize && figures.exists() {
         return Ok(read_json(&figures)?);
     }
-    measure_all(&file.run, &scene(&file, Some(graph)), &traces)
+    measure_all(&file.run, &scene(file, Some(graph)), traces)
         .map_err(|error| RunError::Metrics { dir: dir.to_owned(), error })
 }
 
 /// Counts the copies that crossed between the hosts of a run, for each measured message. If the traces were not kept,
 /// returns the stored counts; runs of earlier releases have none.
 pub(super) fn host_copies(dir: &Path, file: &RunFile) -> Result<Vec<HostCopies>, RunError> {
-    let traces = read_traces(dir, file, |event| !matches!(event, Event::Tell { .. }))?;
+    let traces = read_copies(dir, file)?;
     if traces.len() < file.run.nodes as usize && is_finished(dir) {
         let stored = host_copies_path(dir);
         return if stored.exists() { Ok(read_json(&stored)?) } else { Ok(Vec::new()) };
     }
     copies_between_hosts(&file.run, &scene(file, None), &traces, &file.hosts)
         .map_err(|error| RunError::Metrics { dir: dir.to_owned(), error })
+}
+
+/// Returns the copies between quarters in a run of the suite. Earlier releases did not store this figure, so their runs
+/// have it only if the traces were kept.
+pub(super) fn quarter_copies(dir: &Path, file: &RunFile) -> Result<Option<f64>, RunError> {
+    let stored = quarter_copies_path(dir);
+    if stored.exists() {
+        return Ok(read_json(&stored)?);
+    }
+    Ok(copies_between_quarters(&file.run, &scene(file, None), &read_copies(dir, file)?))
 }
 
 /// Context for the evaluation of a run's traces.
@@ -280,9 +304,19 @@ pub(super) fn finished(plan: &RunPlan) -> Result<Option<Vec<RunFigures>>, RunErr
 }
 
 /// Evaluates a run that has just ended, and removes the files that should not be kept.
-pub(super) fn conclude(plan: &RunPlan, keep: Keep) -> Result<Vec<RunFigures>, RunError> {
-    let figures = measure_again(&plan.dir, &plan.graph)?;
+pub(super) fn conclude(
+    plan: &RunPlan,
+    keep: Keep,
+    is_suite: bool,
+) -> Result<Vec<RunFigures>, RunError> {
     let file = read_run_file(&plan.dir)?;
+    let traces = read_copies(&plan.dir, &file)?;
+    let figures = measure(&plan.dir, &file, &plan.graph, &traces)?;
+    if is_suite {
+        let copies = copies_between_quarters(&file.run, &scene(&file, None), &traces);
+        write_json(&quarter_copies_path(&plan.dir), &copies)?;
+    }
+    drop(traces);
     if !file.hosts.is_empty() {
         write_json(&host_copies_path(&plan.dir), &host_copies(&plan.dir, &file)?)?;
     }
@@ -323,6 +357,10 @@ fn run_file_path(dir: &Path) -> PathBuf {
 
 fn host_copies_path(dir: &Path) -> PathBuf {
     dir.join("host-copies.json")
+}
+
+fn quarter_copies_path(dir: &Path) -> PathBuf {
+    dir.join("quarter-copies.json")
 }
 
 fn figures_path(dir: &Path) -> PathBuf {

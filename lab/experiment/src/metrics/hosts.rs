@@ -1,9 +1,9 @@
-//! Copies that were sent from one host to another.
+//! Copies that were sent from one host to another, or from one quarter of the thesis' network to another.
 
 use super::copies::Load;
 use super::delivery::numbers;
 use super::map::copies_between;
-use super::{MetricsError, Run, Scene, history, is_blind, rumor_events};
+use super::{MetricsError, Run, Scene, history, is_blind, rounded, rumor_events};
 use crate::report::{HostClock, HostCopies};
 use crate::trace::Trace;
 
@@ -27,4 +27,18 @@ pub(crate) fn copies_between_hosts(
         Some(HostCopies { between_hosts, all: Load::of(run, rumor, None, false).in_window.total() })
     };
     Ok(rumor_events::group_by_rumor(scene, traces)?.iter().filter_map(count).collect())
+}
+
+/// Returns the mean number of copies of a measured rumour that went from one quarter of the nodes to another in its
+/// window. `None` if the network has no quarters, or if the sender or the recipient of a copy is unknown.
+pub(crate) fn copies_between_quarters(
+    run: &Run,
+    scene: &Scene<'_>,
+    traces: &[Trace],
+) -> Option<f64> {
+    let quarters = scene.delay?.quarters(run.nodes as usize).filter(|_| !is_blind(traces))?;
+    let (names, senders) = (numbers(traces), history::nodes_by_address(traces));
+    let rumors = rumor_events::group_by_rumor(scene, traces).ok()?;
+    let count = |rumor| Some(copies_between(&quarters, run, rumor, &names, &senders)? as f64);
+    Some(rounded(rumors.iter().map(count).sum::<Option<f64>>()? / rumors.len() as f64))
 }

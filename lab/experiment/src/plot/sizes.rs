@@ -32,7 +32,8 @@ fn plot(series: &Series<'_>, figure: Figure, y: &Axis) -> String {
     let values = (sizes[0] / 1.2, sizes[sizes.len() - 1] * 1.2);
     let x = Axis { scale: Scale::Log, values, places: (left, right) };
     let mut svg = format!(
-        "<svg class=\"sizes\" viewBox=\"0 0 370 280\" role=\"img\" aria-label=\"{figure:?} against size: {}\">\n",
+        "<svg class=\"sizes\" viewBox=\"0 0 370 280\" role=\"img\" aria-label=\"{} against size: {}\">\n",
+        figure.name(),
         escaped(&series.topology.to_string())
     );
     // An axis of few decades needs lines between the powers of ten.
@@ -40,8 +41,8 @@ fn plot(series: &Series<'_>, figure: Figure, y: &Axis) -> String {
     for mean in (0..=15).flat_map(|power| steps.iter().map(move |step| step * 10_f64.powi(power))) {
         if (y.values.0..=y.values.1).contains(&mean) {
             let label = match figure {
-                Figure::Load if mean >= 1e6 => format!("{}M", mean / 1e6),
-                Figure::Load if mean >= 1e3 => format!("{}k", mean / 1e3),
+                Figure::Load | Figure::SlowLoad if mean >= 1e6 => format!("{}M", mean / 1e6),
+                Figure::Load | Figure::SlowLoad if mean >= 1e3 => format!("{}k", mean / 1e3),
                 _ => figure.format(Estimate { mean, ci95: 0.0 }),
             };
             let (start, at) = (left - 5.0, y.place(mean));

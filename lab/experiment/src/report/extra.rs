@@ -2,13 +2,14 @@
 
 use std::path::Path;
 
+use kv_config::Mode;
 use serde::{Deserialize, Serialize};
 
 use super::ReportError;
 use super::observed::Observed;
 use super::placement::Placement;
 use crate::quantities::{Bandwidth, Payload};
-use crate::topology::RoundTrips;
+use crate::topology::{RoundTrips, Topology};
 
 /// Further results of an experiment: its extra options, the faults that happened, and the placement of its nodes on
 /// several hosts. They are stored in `results.json` beside the [`Results`](super::Results).
@@ -22,6 +23,20 @@ pub struct ExtraResults {
     /// The faults and counts observed during the runs. `None` in the files of earlier releases.
     #[serde(default)]
     pub(crate) observed: Option<Observed>,
+    /// One entry per run of the suite that had the delays of the thesis.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) quarter_copies: Vec<QuarterCopies>,
+}
+
+/// The load of one run on the slow links between the quarters of the thesis' network.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct QuarterCopies {
+    pub(crate) topology: Topology,
+    pub(crate) nodes: u32,
+    pub(crate) mode: Mode,
+    pub(crate) repeat: u32,
+    /// Copies in the window whose sender and recipient are in different quarters, per measured message.
+    pub(crate) copies: f64,
 }
 
 /// Record of the extra options of an experiment.

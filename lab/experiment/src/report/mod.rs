@@ -36,7 +36,7 @@ use crate::summary::GroupSummary;
 use crate::topology::Topology;
 use crate::world::{Delay, WorldPlan};
 
-pub(crate) use extra::Setup;
+pub(crate) use extra::{QuarterCopies, Setup};
 pub(crate) use grid::{Section, sections};
 pub(crate) use observed::{Observed, RunCounts};
 pub(crate) use placement::{HostCopies, HostedRun, Placement};
@@ -230,6 +230,12 @@ impl Results {
         }
         if !extra.placements.is_empty() {
             out.push_str(&format!("\"placements\": [{}],\n", json_lines(&extra.placements)));
+        }
+        if !extra.quarter_copies.is_empty() {
+            out.push_str(&format!(
+                "\"quarter_copies\": [{}],\n",
+                json_lines(&extra.quarter_copies)
+            ));
         }
         out.push_str("\"summary\": [");
         out.push_str(&json_lines(&self.summary));

@@ -9,6 +9,7 @@ mod hostile;
 mod idle;
 mod kept;
 mod network_corpus;
+mod program;
 mod replicas;
 mod theory;
 

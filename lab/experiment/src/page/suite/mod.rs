@@ -1,4 +1,4 @@
-//! Page of the thesis' suite: the verdicts for each topology, then time and load against size, and all figures.
+//! Page of the thesis' suite: the main verdicts, time and load against size, and then all verdicts and figures.
 
 use kv_config::Mode;
 
@@ -7,23 +7,25 @@ use crate::markup::{escaped, with_code};
 use crate::plot::size_curves;
 use crate::report::suite::{self, Contest, Figure, Series, Statement, TopologyVerdicts};
 use crate::report::{ExtraResults, Results};
+use crate::summary::estimate::Verdict;
 
 /// Renders the page. The same results always give the same bytes.
 pub(crate) fn render(results: &Results, extra: &ExtraResults) -> String {
-    let all = Series::all(results);
+    let (all, figures) = (Series::all(results, extra), Figure::all(extra));
     let mut body = "<main>\n".to_owned();
     for warning in suite::warnings(results, extra) {
         body += &format!("<p class=\"warning\">{}</p>\n", with_code(&warning));
     }
-    let contests: String = suite::contests(&all, results, extra).iter().map(contest).collect();
-    body += &format!("<div id=\"verdicts\">\n{contests}</div>\n");
-    body += "<h2>Convergence time against size</h2>\n";
-    body += &plots(results, &all, Figure::Time);
-    body += "<h2>Network load against size, in copies</h2>\n";
-    body += &plots(results, &all, Figure::Load);
+    let contests = suite::contests(&all, results, extra);
+    // The thesis' own baseline also forwards duplicates, so only `classic` shows what matching itself gains.
+    let fair = contests.iter().find(|contest| contest.modes[1] == Mode::Classic);
+    body.extend(fair.or(contests.first()).map(overview));
+    body += &plots(results, &all, figures);
+    let contests: String = contests.iter().map(contest).collect();
     body += &format!(
         "<p class=\"notes\">Both axes are logarithmic, and a vertical line is a 95&nbsp;% confidence interval. A \
          hollow point is too low, because some nodes were not reached, or the window ended first.</p>\n\
+         <div id=\"verdicts\">\n{contests}</div>\n\
          <h2>How it was measured</h2>\n<p>{}</p>\n<p>A copy counts once, however far it travels. \
          <code>kv-demo compare</code> measures the load on each physical link.</p>\n<h2>All figures</h2>\n",
         with_code(&suite::method(results, extra))
@@ -32,7 +34,7 @@ pub(crate) fn render(results: &Results, extra: &ExtraResults) -> String {
         body += &format!(
             "<details>\n<summary>{}</summary>\n<div class=\"scroll\" tabindex=\"0\">\n<table>\n{}</table>\n</div>\n</details>\n",
             escaped(&series.topology.to_string()),
-            document::table(&suite::sheet(series))
+            document::table(&suite::sheet(series, figures))
         );
     }
     body += "</main>\n";
@@ -43,11 +45,50 @@ pub(crate) fn render(results: &Results, extra: &ExtraResults) -> String {
     )
 }
 
-fn contest(Contest { heading, explanation, topologies, cause }: &Contest) -> String {
+/// Renders one line for each topology, short enough to leave room for a plot on a phone.
+fn overview(Contest { modes: [a, b], topologies, .. }: &Contest) -> String {
+    let line = |verdicts: &TopologyVerdicts| {
+        let phrases: Vec<String> = verdicts.statements.iter().map(phrase).collect();
+        format!("<li>{}: {}.</li>\n", escaped(&verdicts.title()), phrases.join(", "))
+    };
+    let mut statements = topologies.iter().flat_map(|it| &it.statements);
+    let quarters = match statements.any(|it| it.figure == Figure::SlowLoad) {
+        true => ", where slow links join the four quarters of the nodes",
+        false => "",
+    };
+    format!(
+        "<div id=\"overview\">\n<p>Sending to neighbours ({a}) instead of random members ({b}){quarters}:</p>\n\
+         <ul>\n{}</ul>\n</div>\n",
+        topologies.iter().map(line).collect::<String>()
+    )
+}
+
+fn phrase(Statement { figure, change, .. }: &Statement) -> String {
+    let name = figure.name();
+    let Ok(change) = change else { return format!("{name} not comparable") };
+    let (less, equal) =
+        if *figure == Figure::Time { ("less", "equal") } else { ("fewer", "as many") };
+    let percent = if change.before.mean > 0.0 {
+        format!("{}&nbsp;% ", change.percent())
+    } else {
+        String::new()
+    };
+    match change.verdict {
+        Verdict::Gain => format!("<b class=\"matching\">{percent}{less} {name}</b>"),
+        Verdict::Loss => format!("<b class=\"loss\">{percent}more {name}</b>"),
+        Verdict::Equal => format!("{equal} {name}"),
+        Verdict::NotShown | Verdict::NotComparable => format!("no clear difference in {name}"),
+    }
+}
+
+fn contest(Contest { heading, explanation, topologies, cause, .. }: &Contest) -> String {
     let cause = cause.map(|text| format!("<p>{text}</p>\n")).unwrap_or_default();
-    let card = |TopologyVerdicts { title, statements }: &TopologyVerdicts| {
-        let paragraphs: String = statements.iter().map(paragraph).collect();
-        format!("<section class=\"panel\">\n<h3>{}</h3>\n{paragraphs}</section>\n", escaped(title))
+    let card = |verdicts: &TopologyVerdicts| {
+        let paragraphs: String = verdicts.statements.iter().map(paragraph).collect();
+        format!(
+            "<section class=\"panel\">\n<h3>{}</h3>\n{paragraphs}</section>\n",
+            escaped(&verdicts.title())
+        )
     };
     let cards: String = topologies.iter().map(card).collect();
     format!(
@@ -64,8 +105,8 @@ fn paragraph(statement: &Statement) -> String {
     )
 }
 
-/// Renders the legend, and the plots of all topologies side by side.
-fn plots(results: &Results, all: &[Series<'_>], figure: Figure) -> String {
+/// Renders a row of plots for each topology, each row with the legend.
+fn plots(results: &Results, all: &[Series<'_>], figures: &[Figure]) -> String {
     let has_run = |mode: &Mode| results.summary.iter().any(|group| group.mode == *mode);
     let key = |mode| {
         format!(
@@ -74,10 +115,18 @@ fn plots(results: &Results, all: &[Series<'_>], figure: Figure) -> String {
         )
     };
     let keys: String = Mode::ALL.into_iter().filter(has_run).map(key).collect();
-    let panel = |(series, svg): (&Series<'_>, String)| {
-        let title = escaped(&series.topology.to_string());
-        format!("<figure class=\"panel\">\n<h3>{title}</h3>\n{svg}</figure>\n")
+    let curves: Vec<_> =
+        figures.iter().map(|&figure| (figure.name(), size_curves(all, figure))).collect();
+    let row = |(index, series): (usize, &Series<'_>)| {
+        let topology = escaped(&series.topology.to_string());
+        let panel = |(name, svgs): &(&str, Vec<String>)| {
+            format!(
+                "<figure class=\"panel\">\n<h3>{topology}: {name}</h3>\n{}</figure>\n",
+                svgs[index]
+            )
+        };
+        let panels: String = curves.iter().map(panel).collect();
+        format!("<ul class=\"keys\">\n{keys}</ul>\n<div class=\"cards\">\n{panels}</div>\n")
     };
-    let panels: String = all.iter().zip(size_curves(all, figure)).map(panel).collect();
-    format!("<ul class=\"keys\">\n{keys}</ul>\n<div class=\"cards\">\n{panels}</div>\n")
+    all.iter().enumerate().map(row).collect()
 }

@@ -4,30 +4,33 @@
 //! |---|---|
 //! | `series` | time and load of each mode against size |
 //! | `verdicts` | the sentences on which of two modes is faster, and which is cheaper |
+//! | `terminal` | the short answer, which ends in one table |
 
 mod series;
+mod terminal;
 mod verdicts;
 
 use kv_config::Mode;
 use kv_config::table::{Column, NONE, Sheet};
-use kv_config::terminal::escape;
 
 use super::checks::findings;
 use super::sentences::{recipients, timing};
 use super::short::range;
 use super::{ExtraResults, Header, Results};
-use crate::prose;
 use crate::summary::GroupSummary;
 use crate::summary::estimate::ROUNDING;
 use crate::world::Delay;
 use series::ModeRuns;
 
 pub(crate) use series::{Figure, Series};
+pub(super) use terminal::to_text;
 pub(crate) use verdicts::{Statement, TopologyVerdicts};
 
 /// A comparison of two modes on all topologies.
 pub(crate) struct Contest {
     pub(crate) heading: String,
+    /// The mode that matches the network, and its baseline.
+    pub(crate) modes: [Mode; 2],
     /// What distinguishes the two modes.
     pub(crate) explanation: String,
     pub(crate) topologies: Vec<TopologyVerdicts>,
@@ -59,8 +62,12 @@ pub(crate) fn contests(
     let contest = |(name, [a, b]): (&str, [Mode; 2])| {
         Some(Contest {
             heading: format!("{name}: {a} against {b}"),
+            modes: [a, b],
             explanation: format!("{} {}", describe(a)?, describe(b)?),
-            topologies: all.iter().filter_map(|it| TopologyVerdicts::of(it, [a, b])).collect(),
+            topologies: all
+                .iter()
+                .filter_map(|it| TopologyVerdicts::of(it, [a, b], Figure::all(extra)))
+                .collect(),
             cause: cause_of_saving(all).filter(|_| b == Mode::ThesisClassic),
         })
     };
@@ -82,7 +89,8 @@ fn cause_of_saving(all: &[Series<'_>]) -> Option<&'static str> {
         }
     }
     Some(
-        "The saving in copies comes from dropping duplicates: classic saves as many without matching.",
+        "The saving in copies against thesis-classic comes from dropping duplicates: classic saves as many without \
+         matching.",
     )
 }
 
@@ -124,6 +132,13 @@ pub(crate) fn method(results: &Results, extra: &ExtraResults) -> String {
         let text = "Probes also carry copies of thesis-matching to random members, unless you pass --piggyback off.";
         sentences.push(text.to_owned());
     }
+    sentences.extend(conditions(header, extra));
+    sentences.join(" ")
+}
+
+/// Describes the conditions that the user can change with flags.
+fn conditions(header: &Header, extra: &ExtraResults) -> Vec<String> {
+    let mut sentences = Vec::new();
     sentences.extend(header.world.map(|world| format!("Virtual time: {world}.")));
     sentences.extend(header.delay.map(|delay| format!("Nodes held datagrams back: {delay}.")));
     let mut flags = header.overrides.clone();
@@ -131,83 +146,29 @@ pub(crate) fn method(results: &Results, extra: &ExtraResults) -> String {
     sentences.extend((!flags.is_empty()).then(|| format!("The runs had {}.", flags.join(" "))));
     sentences.extend(extra.setup.notes());
     sentences.extend(extra.placements.last().map(super::Placement::describe));
-    sentences.join(" ")
+    sentences
 }
 
 /// Builds the table of one topology.
-pub(crate) fn sheet(series: &Series<'_>) -> Sheet {
-    const COLUMNS: [Column; 7] = [
-        Column::new("nodes", 2),
-        Column::words("mode"),
-        Column::new("time", 2),
-        Column::new("copies", 2),
-        Column::new("window", 2),
-        Column::new("reached", 2),
-        Column::new("runs", 2),
-    ];
+pub(crate) fn sheet(series: &Series<'_>, figures: &[Figure]) -> Sheet {
+    let mut columns = vec![Column::new("nodes", 2), Column::words("mode")];
+    columns.extend(figures.iter().map(|figure| figure.column()));
+    columns.extend(["window", "reached", "runs"].map(|name| Column::new(name, 2)));
     let row = |runs: &ModeRuns<'_>| {
-        let cell = |figure| runs.estimate(figure).map_or(NONE.to_owned(), |it| figure.format(it));
-        vec![
-            runs.group.nodes.to_string(),
-            runs.group.mode.to_string(),
-            cell(Figure::Time),
-            cell(Figure::Load),
-            window(runs),
-            runs.reach(),
-            runs.group.repeats.to_string(),
-        ]
+        let cell = |&figure: &Figure| {
+            runs.estimate(figure).map_or(NONE.to_owned(), |it| figure.format(it))
+        };
+        let mut cells = vec![runs.group.nodes.to_string(), runs.group.mode.to_string()];
+        cells.extend(figures.iter().map(cell));
+        cells.extend([window(runs), runs.reach(), runs.group.repeats.to_string()]);
+        cells
     };
-    Sheet::new(&COLUMNS, series.networks.iter().flat_map(|it| &it.modes).map(row).collect())
+    Sheet::new(&columns, series.networks.iter().flat_map(|it| &it.modes).map(row).collect())
 }
 
 fn window(runs: &ModeRuns<'_>) -> String {
     let remark = if runs.outlasts_window { " (too short)" } else { "" };
     format!("{} s{remark}", runs.window_ms as f64 / 1_000.0)
-}
-
-/// Formats the answer for a terminal of the given width.
-pub(super) fn to_text(results: &Results, extra: &ExtraResults, width: usize) -> String {
-    let paragraph = |text: &str| prose::wrap(&escape(text), width);
-    let list = |heading: &str, items: Vec<String>| {
-        let items: Vec<String> = items.iter().map(|item| escape(item).into_owned()).collect();
-        prose::list(&escape(heading), &items, width)
-    };
-    let all = Series::all(results);
-    let mut blocks: Vec<String> = warnings(results, extra).iter().map(|it| paragraph(it)).collect();
-    for Contest { heading, topologies, cause, .. } in contests(&all, results, extra) {
-        let item = |TopologyVerdicts { title, statements: [time, load] }| {
-            let (on_time, on_load) = (time.claim, load.opening());
-            format!("On the {title}, {on_time}: {} {on_load}: {}", time.evidence, load.evidence)
-        };
-        blocks.push(list(
-            &heading,
-            topologies.into_iter().map(item).chain(cause.map(str::to_owned)).collect(),
-        ));
-    }
-    if let Some(series) = all.first()
-        && let Some(network) = series.networks.last()
-    {
-        let heading = format!("Each mode on the {} of {} nodes", series.topology, network.nodes);
-        let items = network.modes.iter().rev().map(|runs| describe_mode(runs, &results.header));
-        blocks.push(list(&heading, items.collect()));
-    }
-    blocks.push(paragraph(&method(results, extra)));
-    blocks.join("\n")
-}
-
-fn describe_mode(runs: &ModeRuns<'_>, header: &Header) -> String {
-    let group = runs.group;
-    let (whom, when) = (recipients(group), timing(group, header));
-    let duplicates = duplicates(group.mode, header);
-    let mut text =
-        format!("{} ({whom}, {when}, {duplicates}) reached {}", group.mode, runs.reach());
-    if let Some(time) = runs.estimate(Figure::Time) {
-        text += &format!(" in {}", Figure::Time.format(time));
-    }
-    if let Some(load) = runs.estimate(Figure::Load) {
-        text += &format!(". It sent {} copies in {}", Figure::Load.format(load), window(runs));
-    }
-    text + "."
 }
 
 #[cfg(test)]

@@ -3,23 +3,26 @@
 use std::collections::BTreeMap;
 
 use kv_config::Mode;
+use kv_config::table::Column;
 
-use super::super::Results;
 use super::super::grid::sections;
 use super::super::sentences::has_churn;
 use super::super::short::short;
+use super::super::{ExtraResults, Results};
 use crate::metrics::RunFigures;
 use crate::summary::GroupSummary;
 use crate::summary::estimate::{Estimate, ROUNDING, run_means};
 use crate::topology::Topology;
 
-/// One of the two figures that the thesis measures.
+/// A figure by which the suite compares modes. The thesis measures the first two.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Figure {
     /// Convergence time in milliseconds.
     Time,
     /// Number of copies in the window.
     Load,
+    /// Number of those copies that crossed the slow links between quarters.
+    SlowLoad,
 }
 
 /// The networks of one topology, ascending by size. There is at least one.
@@ -44,15 +47,17 @@ pub(crate) struct ModeRuns<'a> {
     has_rate: bool,
     times_ms: BTreeMap<u32, f64>,
     copies: BTreeMap<u32, f64>,
+    slow_copies: BTreeMap<u32, f64>,
 }
 
 impl<'a> Series<'a> {
     /// Returns the series of each topology. The hypercube, which is the subject of the thesis, comes first.
-    pub(crate) fn all(results: &'a Results) -> Vec<Self> {
+    pub(crate) fn all(results: &'a Results, extra: &ExtraResults) -> Vec<Self> {
         let mut by_topology: BTreeMap<Topology, Vec<NetworkRuns<'a>>> = BTreeMap::new();
         for section in sections(results) {
             let GroupSummary { topology, nodes, .. } = *section.groups[0];
-            let modes = section.groups.iter().map(|group| ModeRuns::of(group, results)).collect();
+            let modes =
+                section.groups.iter().map(|group| ModeRuns::of(group, results, extra)).collect();
             by_topology.entry(topology).or_default().push(NetworkRuns { nodes, modes });
         }
         let series = |(topology, networks)| Self { topology, networks };
@@ -69,7 +74,7 @@ impl<'a> NetworkRuns<'a> {
 }
 
 impl<'a> ModeRuns<'a> {
-    fn of(group: &'a GroupSummary, results: &Results) -> Self {
+    fn of(group: &'a GroupSummary, results: &Results, extra: &ExtraResults) -> Self {
         let runs: Vec<&RunFigures> = results.runs.iter().filter(|run| group.sums_up(run)).collect();
         // Under churn, the convergence time includes nodes that caught up after their restart.
         let time_ms = |run: &RunFigures| match has_churn(&results.header) {
@@ -82,6 +87,9 @@ impl<'a> ModeRuns<'a> {
                 + run.delivery.repair_copies? as f64;
             Some(run.tick_copies_in_window as f64 + others)
         };
+        let key = (group.topology, group.nodes, group.mode);
+        let slow =
+            extra.quarter_copies.iter().filter(|run| (run.topology, run.nodes, run.mode) == key);
         Self {
             group,
             window_ms: runs.first().map_or(0, |run| run.window_ms),
@@ -89,6 +97,7 @@ impl<'a> ModeRuns<'a> {
             has_rate: results.header.conditions.is_some_and(|it| it.rate.is_some()),
             times_ms: run_means(runs.iter().filter_map(|run| Some((run.repeat, time_ms(run)?)))),
             copies: run_means(runs.iter().filter_map(|run| Some((run.repeat, copies(run)?)))),
+            slow_copies: slow.map(|run| (run.repeat, run.copies)).collect(),
         }
     }
 
@@ -97,6 +106,7 @@ impl<'a> ModeRuns<'a> {
         match figure {
             Figure::Time => &self.times_ms,
             Figure::Load => &self.copies,
+            Figure::SlowLoad => &self.slow_copies,
         }
     }
 
@@ -108,7 +118,7 @@ impl<'a> ModeRuns<'a> {
 
     /// Returns whether the figure covers only a part of the broadcast, and is therefore too low.
     pub(crate) fn is_partial(&self, figure: Figure) -> bool {
-        self.group.delivery.atomic_rate < 1.0 || (figure == Figure::Load && self.outlasts_window)
+        self.group.delivery.atomic_rate < 1.0 || (figure != Figure::Time && self.outlasts_window)
     }
 
     /// Returns the mean bytes of copies and control messages in the window. Control messages are counted until the run
@@ -125,12 +135,35 @@ impl<'a> ModeRuns<'a> {
 }
 
 impl Figure {
+    /// Returns the figures that an experiment has. Only the network of the thesis has quarters.
+    pub(crate) const fn all(extra: &ExtraResults) -> &'static [Self] {
+        match extra.quarter_copies.is_empty() {
+            true => &[Self::Time, Self::Load],
+            false => &[Self::Time, Self::Load, Self::SlowLoad],
+        }
+    }
+
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Time => "time",
+            Self::Load => "copies",
+            Self::SlowLoad => "copies between quarters",
+        }
+    }
+
+    pub(super) const fn column(self) -> Column {
+        match self {
+            Self::SlowLoad => Column::new("between\nquarters", 2),
+            _ => Column::new(self.name(), 2),
+        }
+    }
+
     /// Formats a mean with its interval, unless that is zero. A time also has its unit.
     pub(crate) fn format(self, Estimate { mean, ci95 }: Estimate) -> String {
         let (factor, unit) = match self {
             Self::Time if mean >= 1_000.0 => (1_000.0, " s"),
             Self::Time => (1.0, " ms"),
-            Self::Load => (1.0, ""),
+            Self::Load | Self::SlowLoad => (1.0, ""),
         };
         match ci95 < ROUNDING {
             true => format!("{}{unit}", short(mean / factor)),

@@ -5,6 +5,21 @@ use super::*;
 use crate::metrics::RunFigures;
 use crate::topology::Topology;
 
+/// Returns the verdicts of the page as text, with a line for each card.
+fn verdicts(results: &Results) -> String {
+    let extra = ExtraResults::default();
+    let line = |verdicts: TopologyVerdicts| {
+        let sentence = |it: &Statement| format!(" {}: {}", it.claim, it.evidence);
+        format!(
+            "{}:{}\n",
+            verdicts.title(),
+            verdicts.statements.iter().map(sentence).collect::<String>()
+        )
+    };
+    let contests = contests(&Series::all(results, &extra), results, &extra);
+    contests.into_iter().flat_map(|it| it.topologies).map(line).collect()
+}
+
 /// Returns the answer for rings of 4 to 32 nodes, after `change` has edited each run of `thesis-matching`.
 fn answer(repeats: u32, change: impl Fn(&mut RunFigures)) -> String {
     let mut runs = Vec::new();
@@ -25,13 +40,13 @@ fn answer(repeats: u32, change: impl Fn(&mut RunFigures)) -> String {
         run.delivery.control_bytes = Some(0.0);
     }
     let results = Results::new(BTreeMap::new(), Vec::new(), runs);
-    to_text(&results, &ExtraResults::default(), 1_000)
+    verdicts(&results)
 }
 
 #[test]
 fn a_ranking_that_changes_with_the_size_names_the_sizes() {
     let text = answer(3, |run| run.convergence_ms = Some(f64::from(run.nodes) * 20.0));
-    let expected = "- On the ring of 32 nodes, thesis-classic is faster: 500 ms against 640 ms. With 4 to 16 nodes, \
+    let expected = "ring of 32 nodes: thesis-classic is faster: 500 ms against 640 ms. With 4 to 16 nodes, \
                     thesis-matching is faster. thesis-matching is cheaper: 320 against 11.4k copies in 4 s.\n";
     assert!(text.contains(expected), "{text}");
 }
@@ -59,7 +74,10 @@ fn duplicates_explain_the_saving_only_if_classic_saves_as_much() {
                 run.tick_copies_in_window = copies;
             }
         });
-        assert_eq!(cause_of_saving(&Series::all(&results)).is_some(), is_explained);
+        assert_eq!(
+            cause_of_saving(&Series::all(&results, &ExtraResults::default())).is_some(),
+            is_explained
+        );
     }
 }
 
@@ -74,8 +92,8 @@ fn all_modes(repeats: u32, change: impl Fn(&mut RunFigures)) -> Results {
 #[test]
 fn no_mode_is_cheaper_if_nobody_received_the_message() {
     let results = all_modes(2, |run| (run.convergence_ms, run.delivery.reliability) = (None, 0.25));
-    let text = to_text(&results, &ExtraResults::default(), 1_000);
-    assert!(text.contains("loads are not comparable: nobody received the message."), "{text}");
+    let text = verdicts(&results);
+    assert!(text.contains("copies are not comparable: nobody received the message."), "{text}");
     assert!(!text.contains(" is cheaper"), "{text}");
 }
 
@@ -86,7 +104,7 @@ fn a_mode_that_beats_a_flood_along_its_links_is_said_to_take_shortcuts() {
         for group in &mut results.summary {
             (group.delivery.stretch, group.delivery.floor_ms) = (Some(stretch), Some(2_250.0));
         }
-        let text = to_text(&results, &ExtraResults::default(), 1_000);
+        let text = verdicts(&results);
         let remark = " matching takes shortcuts: a flood along the links needs 2.25 s.";
         assert_eq!(text.contains(remark), has_shortcuts, "{text}");
         assert!(!text.contains("classic takes shortcuts"), "{text}");
@@ -108,8 +126,15 @@ fn control_bytes_stand_beside_the_copies_unless_the_run_outlasted_the_window() {
             run.delivery.reliability = reliability;
             run.delivery.unreached = (reliability < 1.0).then(|| "missed: Node4 (1)".to_owned());
         });
-        let text = to_text(&results, &ExtraResults::default(), 1_000);
+        let text = verdicts(&results);
         assert!(text.contains(remark), "{text}");
         assert_eq!(text.matches("control messages of").count(), 1, "{text}");
     }
+}
+
+#[test]
+fn the_table_says_why_it_lacks_a_verdict() {
+    let text = to_text(&all_modes(1, |_| ()), &ExtraResults::default(), 1_000);
+    assert_eq!(text.matches("one run has no interval").count(), 1, "{text}");
+    assert!(text.trim_end().ends_with(NONE) && !text.contains("quarters"), "{text}");
 }

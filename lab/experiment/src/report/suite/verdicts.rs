@@ -6,17 +6,22 @@ use super::super::short::short;
 use super::series::{Figure, ModeRuns, Series};
 use crate::metrics::Overlay;
 use crate::summary::estimate::{Better, Difference, Estimate, REACH_TOLERANCE, Verdict};
+use crate::topology::Topology;
 
 /// The verdicts on two modes for one topology.
 pub(crate) struct TopologyVerdicts {
-    /// Name of the largest network on which both modes ran.
-    pub(crate) title: String,
-    /// The statements on time and on load.
-    pub(crate) statements: [Statement; 2],
+    pub(crate) topology: Topology,
+    /// Size of the largest network on which both modes ran.
+    pub(crate) nodes: u32,
+    /// One statement for each figure.
+    pub(crate) statements: Vec<Statement>,
 }
 
 /// The verdict on one figure.
 pub(crate) struct Statement {
+    pub(crate) figure: Figure,
+    /// The change from the second mode to the first on the largest network, or the reason why they are not comparable.
+    pub(crate) change: Result<Difference, String>,
     /// The better mode on the largest network, if the runs show one.
     pub(crate) winner: Option<Mode>,
     /// The verdict in words, such as `matching is faster`.
@@ -44,13 +49,18 @@ struct Judgement {
 
 impl TopologyVerdicts {
     /// Compares two modes. `None` if no network of the series has both.
-    pub(super) fn of(series: &Series<'_>, modes: [Mode; 2]) -> Option<Self> {
-        let time = judge_series(series, modes, Figure::Time)?;
-        let load = judge_series(series, modes, Figure::Load)?;
+    pub(super) fn of(series: &Series<'_>, modes: [Mode; 2], figures: &[Figure]) -> Option<Self> {
+        let judgements = figures.iter().map(|&figure| judge_series(series, modes, figure));
+        let judgements: Vec<Judgement> = judgements.collect::<Option<_>>()?;
         Some(Self {
-            title: format!("{} of {} nodes", series.topology, time.nodes),
-            statements: [time.statement, load.statement],
+            topology: series.topology,
+            nodes: judgements.first()?.nodes,
+            statements: judgements.into_iter().map(|it| it.statement).collect(),
         })
+    }
+
+    pub(crate) fn title(&self) -> String {
+        format!("{} of {} nodes", self.topology, self.nodes)
     }
 }
 
@@ -82,48 +92,48 @@ fn judge_series(series: &Series<'_>, [a, b]: [Mode; 2], figure: Figure) -> Optio
 }
 
 pub(super) fn judge(a: &ModeRuns<'_>, b: &ModeRuns<'_>, figure: Figure) -> Statement {
-    let (noun, better, unit) = match figure {
-        Figure::Time => ("time", "faster", String::new()),
-        Figure::Load => ("load", "cheaper", format!(" copies in {} s", a.window_ms as f64 / 1e3)),
+    let (nouns, better, unit) = match figure {
+        Figure::Time => ("times", "faster", String::new()),
+        Figure::Load => {
+            ("numbers of copies", "cheaper", format!(" copies in {} s", a.window_ms as f64 / 1e3))
+        }
+        Figure::SlowLoad => {
+            ("loads on the slow links", "cheaper on the slow links", format!(" {}", figure.name()))
+        }
     };
-    let pair = |(repeat, &value)| Some((value, *b.values(figure).get(repeat)?));
+    let pair = |(repeat, &value)| Some((*b.values(figure).get(repeat)?, value));
     let pairs: Vec<(f64, f64)> = a.values(figure).iter().filter_map(pair).collect();
     if let Some(evidence) = obstacle(a, b, figure, pairs.len()) {
-        let claim = format!("the {noun}s are not comparable");
-        return Statement { winner: None, claim, evidence };
+        let claim = format!("the {nouns} are not comparable");
+        return Statement { figure, change: Err(evidence.clone()), winner: None, claim, evidence };
     }
-    let Difference { before, after, verdict, .. } = Difference::of_pairs(&pairs, Better::Lower);
-    let [of_a, of_b] = [before, after].map(|estimate| figure.format(estimate));
-    let won = |mode: Mode, own: &str, other: &str| Statement {
-        winner: Some(mode),
-        claim: format!("{mode} is {better}"),
-        evidence: format!("{own} against {other}{unit}."),
+    let change = Difference::of_pairs(&pairs, Better::Lower);
+    let [of_a, of_b] = [change.after, change.before].map(|estimate| figure.format(estimate));
+    let won = |mode: Mode, own: &str, other: &str| {
+        (Some(mode), format!("{mode} is {better}"), format!("{own} against {other}{unit}."))
     };
-    let mut statement = match verdict {
-        Verdict::Loss => won(a.group.mode, &of_a, &of_b),
-        Verdict::Gain => won(b.group.mode, &of_b, &of_a),
-        Verdict::Equal => Statement {
-            winner: None,
-            claim: format!("the {noun} is equal"),
-            evidence: format!("{of_a}{unit}."),
-        },
-        Verdict::NotShown | Verdict::NotComparable => Statement {
-            winner: None,
-            claim: format!("neither is clearly {better}"),
-            evidence: format!("{of_a} for {} against {of_b}{unit}.", a.group.mode),
-        },
+    let (winner, claim, mut evidence) = match change.verdict {
+        Verdict::Gain => won(a.group.mode, &of_a, &of_b),
+        Verdict::Loss => won(b.group.mode, &of_b, &of_a),
+        Verdict::Equal => (None, format!("the {nouns} are equal"), format!("{of_a}{unit}.")),
+        Verdict::NotShown | Verdict::NotComparable => (
+            None,
+            format!("neither is clearly {better}"),
+            format!("{of_a} for {} against {of_b}{unit}.", a.group.mode),
+        ),
     };
     // The remarks name the modes in the order of the figures.
-    let modes = if verdict == Verdict::Gain { [b, a] } else { [a, b] };
+    let modes = if change.verdict == Verdict::Loss { [b, a] } else { [a, b] };
     match figure {
-        Figure::Time => statement.evidence.extend(modes.into_iter().filter_map(shortcuts)),
-        Figure::Load => statement.evidence.extend(control_traffic(modes)),
+        Figure::Time => evidence.extend(modes.into_iter().filter_map(shortcuts)),
+        Figure::Load => evidence.extend(control_traffic(modes)),
+        Figure::SlowLoad => {}
     }
-    statement
+    Statement { figure, change: Ok(change), winner, claim, evidence }
 }
 
 /// Returns a remark if a mode that follows the links was faster than the links allow.
-fn shortcuts(runs: &ModeRuns<'_>) -> Option<String> {
+pub(super) fn shortcuts(runs: &ModeRuns<'_>) -> Option<String> {
     let (mode, delivery) = (runs.group.mode, &runs.group.delivery);
     if runs.group.overlay != Overlay::Static || delivery.stretch? >= 1.0 {
         return None;
@@ -155,10 +165,12 @@ fn obstacle(a: &ModeRuns<'_>, b: &ModeRuns<'_>, figure: Figure, pairs: usize) ->
     }
     let reason = match (figure, pairs) {
         _ if a.group.median.is_none() && b.group.median.is_none() => "nobody received the message.",
-        (Figure::Load, _) if a.outlasts_window || b.outlasts_window => {
+        (Figure::Load | Figure::SlowLoad, _) if a.outlasts_window || b.outlasts_window => {
             "the window ended before convergence, so raise --window."
         }
-        (Figure::Load, _) if a.window_ms != b.window_ms => "the modes had different windows.",
+        (Figure::Load | Figure::SlowLoad, _) if a.window_ms != b.window_ms => {
+            "the modes had different windows."
+        }
         (_, 0) => "the traces lack this figure.",
         (_, 1) => "one run has no interval, so raise --repeat.",
         _ => return None,

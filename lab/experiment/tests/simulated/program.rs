@@ -1,0 +1,58 @@
+//! Figures that pass through the traces and files of the program.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use kv_lab::compare::Comparison;
+
+fn folder(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-{}", std::process::id()))
+}
+
+/// Runs the program with `dir` as its last argument, and returns its output with single blanks between the words.
+fn run(words: &str, dir: &Path) -> String {
+    let output = Command::new(env!("CARGO_BIN_EXE_kv-lab"))
+        .args(words.split(' '))
+        .arg(dir)
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap().split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn the_suite_counts_the_copies_between_quarters_and_opens_runs_without_them() {
+    let dir = folder("quarters");
+    let text = run(
+        "experiment --suite thesis --topology ring --dim 4 --repeat 3 --piggyback off \
+         --modes classic,thesis-matching --out",
+        &dir,
+    );
+    assert!(text.contains("quarters") && text.contains(" equal -"), "{text}");
+    // Eight nodes have a neighbour in another quarter, and send it half of their 20 copies.
+    let page = fs::read_to_string(dir.join("report.html")).unwrap();
+    assert!(
+        page.contains("thesis-matching is cheaper on the slow links:</b> 80 against"),
+        "{page}"
+    );
+    for entry in fs::read_dir(dir.join("runs")).unwrap() {
+        fs::remove_file(entry.unwrap().path().join("quarter-copies.json")).unwrap();
+    }
+    assert!(!run("report", &dir).contains("quarters"));
+    fs::remove_dir_all(dir).unwrap();
+}
+
+#[test]
+fn processes_count_the_pieces_and_acks_of_relays() {
+    let dir = folder("relays");
+    let json = run(
+        "compare --nodes 2 --rows relays --repeat 2 --broadcasts 1 --interval 10ms --payload 5000 \
+         --format json --out",
+        &dir,
+    );
+    fs::remove_dir_all(dir).unwrap();
+    let relays = serde_json::from_str::<Comparison>(&json).unwrap().rows.remove(0);
+    assert!(relays.bytes.mean > 5_000.0, "{relays:?}");
+    assert!(relays.totals.unwrap().crossings.mean > relays.crossings.mean, "{relays:?}");
+}
