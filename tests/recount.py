@@ -149,10 +149,15 @@ def recount_message(creation: dict, traces: list, outages: dict, window_ms: int,
     return Message(start, count_copies(in_window), is_during_churn, figures)
 
 
-def recount_run(folder: Path, flags: Flags, default_window_ms: int) -> Run:
+def read_traces(folder: Path) -> list[list[dict]]:
     nodes = len(list(folder.glob("Node*.log")))
     files = [folder / f"Node{number}.log" for number in range(1, nodes + 1)]
-    traces = [[json.loads(line) for line in file.read_text().splitlines()] for file in files]
+    return [[json.loads(line) for line in file.read_text().splitlines()] for file in files]
+
+
+def recount_run(folder: Path, flags: Flags, default_window_ms: int) -> Run:
+    traces = read_traces(folder)
+    nodes = len(traces)
     mode, end_ns = traces[0][0]["mode"], select(traces[0], "end")[-1]["t"]
     # A killed node never writes `end`.
     outages = {node: find_outages(trace, end_ns) for node, trace in enumerate(traces) if select(trace, "end")}

@@ -81,6 +81,7 @@ step_experiment() {
     test -s "$OUT/quick/results.json"
     "$DEBUG_DIR/kv-demo" report "$OUT/quick" >/dev/null
     check tests/recount.py "$DEBUG_DIR/kv-demo" --count "$(if is_whole; then echo 200; else echo 20; fi)"
+    check tests/recount_links.py "$DEBUG_DIR/kv-lab"
 }
 
 # The swarms begin above the seeds that Cargo's tests run.
