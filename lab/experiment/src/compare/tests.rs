@@ -213,6 +213,18 @@ fn relay_plan(topology: Topology, nodes: usize) -> Plan {
 }
 
 #[test]
+fn relays_have_the_quick_settings_without_probes_and_push_pulls() {
+    let testbed = Testbed::new(relay_plan(Topology::Ring, 4)).unwrap();
+    let spec = RunSpec::new(&testbed, Row::Relays, 0);
+    let settings = kv_config::settings::Settings::new(plan::PRESET, spec.mode(), spec.overrides(0));
+    let (mut config, quick) = (settings.config(), rumormill::Config::quick());
+    config.probe_interval = quick.probe_interval;
+    config.push_pull_interval = quick.push_pull_interval;
+    assert_eq!(format!("{config:?}"), format!("{quick:?}"));
+    assert!(spec.links(0).is_empty());
+}
+
+#[test]
 fn relays_pay_for_their_longer_paths_and_for_their_acks() {
     // Without delays there is one region, whose nodes send no pings, and the origin serves each node directly.
     let comparison =

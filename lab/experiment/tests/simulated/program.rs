@@ -23,19 +23,16 @@ fn run(words: &str, dir: &Path) -> String {
 
 #[test]
 fn the_suite_counts_the_copies_between_quarters_and_opens_runs_without_them() {
-    let dir = folder("quarters");
+    let dir = folder("suite");
     let text = run(
         "experiment --suite thesis --topology ring --dim 4 --repeat 3 --piggyback off \
          --modes classic,thesis-matching --out",
         &dir,
     );
     assert!(text.contains("quarters") && text.contains(" equal -"), "{text}");
-    // Eight nodes have a neighbour in another quarter, and send it half of their 20 copies.
+    // Eight nodes have a neighbour in another quarter, and on average send it half of their 20 copies.
     let page = fs::read_to_string(dir.join("report.html")).unwrap();
-    assert!(
-        page.contains("thesis-matching is cheaper on the slow links:</b> 80 against"),
-        "{page}"
-    );
+    assert!(page.contains("thesis-matching is cheaper on the slow links:</b> 80&nbsp;±"), "{page}");
     for entry in fs::read_dir(dir.join("runs")).unwrap() {
         fs::remove_file(entry.unwrap().path().join("quarter-copies.json")).unwrap();
     }

@@ -292,9 +292,8 @@ pub(super) fn pairs(comparison: &Comparison) -> String {
     }
     format!(
         "<h2 id=\"pairs\">Each pair of rows</h2>\n<p class=\"notes\">The two rows of a pair differ in one thing, or with relays in the whole route. \
-         The upper bar is \
-         the row without it, and the lower bar the row with it. A line across the end of a bar, like ±, is the \
-         95&nbsp;% confidence interval. A blue bar is a gain, and a red bar a loss.</p>\n{html}"
+         The upper bar is the row without it, and the lower bar the row with it. A line across the end of a bar, \
+         like ±, is the 95&nbsp;% confidence interval. A blue bar is a gain, and a red bar a loss.</p>\n{html}"
     )
 }
 
