@@ -5,6 +5,7 @@
 //! delivering events to the application's subscriptions.
 
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{io, mem};
@@ -14,7 +15,7 @@ use rumormill_mio::{RECEIVE_BATCH_MAX, ReceiveQueue, SendQueue, has_room_for_inp
 use tokio::sync::mpsc;
 use tokio::task::coop::consume_budget;
 use tokio::task::yield_now;
-use tokio::time::{sleep, sleep_until};
+use tokio::time::sleep;
 
 use crate::events::{EVENTS_MAX, is_pausable, weight_of};
 use crate::receipts::is_internal_failure;
@@ -93,6 +94,8 @@ impl Driver {
             are_messages_paused: false,
             out: vec![0; BUFFER_LEN],
         };
+        // The deadline rarely changes between two turns, and a new timer would have to be registered in each turn.
+        let mut timer = pin!(sleep(DAY));
         while driver_loop.drain() == MemberStatus::Running {
             if driver_loop.must_yield() {
                 self.yield_to_subscribers().await;
@@ -101,6 +104,10 @@ impl Driver {
                 continue;
             }
             let wake_at = driver_loop.wake_at.unwrap_or_else(|| self.shared.now() + DAY);
+            let deadline = self.shared.clock_at(wake_at);
+            if timer.deadline() != deadline {
+                timer.as_mut().reset(deadline);
+            }
             let is_blocked = driver_loop.outgoing.is_blocked();
             // A blocked driver takes no events from the node, so it must stop reading before they overflow.
             let may_read = !is_blocked || has_room_for_input(&self.shared.lock().node);
@@ -108,7 +115,7 @@ impl Driver {
                 () = self.port.readable(), if may_read => driver_loop.receive(),
                 () = self.port.writable(), if is_blocked => {}
                 () = self.shared.called.notified() => {}
-                () = sleep_until(self.shared.clock_at(wake_at)) => {}
+                () = &mut timer => {}
             }
             driver_loop.flush();
             driver_loop.tick();
@@ -222,7 +229,7 @@ impl DriverLoop<'_> {
                     {
                         continue;
                     }
-                    self.on_drained(state, wake_at);
+                    self.on_drained(state, now, wake_at);
                     return MemberStatus::Running;
                 }
             }
@@ -231,9 +238,8 @@ impl DriverLoop<'_> {
     }
 
     /// Schedules the next wake-up, and notifies tasks that wait for queue space or for a change of the member list.
-    fn on_drained(&mut self, state: &mut State, node_wakes_at: Option<Instant>) {
+    fn on_drained(&mut self, state: &mut State, now: Instant, node_wakes_at: Option<Instant>) {
         let shared = &self.driver.shared;
-        let now = shared.now();
         let recheck_at = self.are_messages_paused.then(|| now + PAUSE_INTERVAL);
         state.batch_bytes = 0;
         let has_new_room = state.receipts.settle(&state.node);

@@ -120,6 +120,9 @@ impl Shared {
 
     /// Locks the state without waking the driver: for reads, and for the driver itself.
     pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
+        if let Ok(state) = self.state.try_lock() {
+            return state;
+        }
         // A re-entrant call would deadlock this thread and all of its tasks, so we panic instead.
         let is_guard = *self.caller() == Some(thread::current().id());
         assert!(
@@ -176,9 +179,10 @@ impl Shared {
         Duration::from_millis(before.max(measured))
     }
 
-    /// Converts a time of the node to tokio's clock.
+    /// Converts a time of the node to tokio's clock, with the suspended time that [`now`](Self::now) has last measured.
     pub(crate) fn clock_at(&self, at: Instant) -> Clock {
-        self.start + at.saturating_since(Instant::ZERO + self.suspended())
+        let suspended = Duration::from_millis(self.suspended_ms.load(Ordering::Relaxed));
+        self.start + at.saturating_since(Instant::ZERO + suspended)
     }
 }
 
