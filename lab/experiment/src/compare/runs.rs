@@ -55,7 +55,7 @@ impl Testbed {
             if !is_dropped(id.0) {
                 match self.run(id, program, progress) {
                     Err(RunFailure::Overloaded) if self.rows.len() > 1 => {
-                        is_overloaded.store(true, Ordering::SeqCst)
+                        is_overloaded.store(true, Ordering::SeqCst);
                     }
                     result => return result,
                 }
