@@ -50,9 +50,10 @@ pub enum LabCommand {
     ///
     /// Datagrams follow the shortest path through a network whose links have delays. The rows of the table
     /// cross whom a node sends to (random members, a random overlay, its physical neighbours) with when it
-    /// sends (at ticks, at once), and add pruning last. Each row has the time until the last node is reached,
-    /// and the number of links that the copies cross. Without flags, 16 processes form a hypercube with links
-    /// of 10 ms, and this takes about a minute.
+    /// sends (at ticks, at once), and then add pruning. The last row has the relays that members use without
+    /// configured neighbours. Each row has the time until the last node is reached, and the number of links
+    /// that the copies cross. Without flags, 16 processes form a hypercube with links of 10 ms, and this takes
+    /// about two minutes.
     ///
     /// Matching can lose, too: try `--runtime sim --topology bus` with `--link-delay 0`, or with
     /// `--fail-node 8`.
