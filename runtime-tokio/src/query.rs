@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::future::poll_fn;
+use std::mem;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -10,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_core::Stream;
 use rumormill::{Channel, MemberState, NodeName};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
 use tokio::task::{self, JoinSet};
 use tokio::time::Instant;
 
@@ -77,7 +78,8 @@ impl Cluster {
     /// ```
     ///
     /// The recipients are chosen once, among the current [`members`](Self::members), which include this member. Each
-    /// recipient has exactly one outcome by the timeout. Every call asks anew, so make the call before your loop.
+    /// recipient has exactly one outcome by the timeout. A member that has crashed fails only when it is declared dead,
+    /// or at that timeout. Every call asks anew, so make the call before your loop.
     ///
     /// # Panics
     ///
@@ -93,15 +95,21 @@ impl Cluster {
         let started_at = Instant::now();
         let places = Arc::new(Semaphore::new(concurrency));
         let mut answers = Answers { requests: JoinSet::new(), names: HashMap::new() };
+        // Tokio starts tasks in any order, so each task queues for a place only once the previous task has its own.
+        let (_, mut next_turn) = oneshot::channel::<()>();
         for member in recipients {
+            let (end_turn, following_turn) = oneshot::channel();
+            let turn = mem::replace(&mut next_turn, following_turn);
             let cluster = self.clone();
             let places = Arc::clone(&places);
             let name = member.name.clone();
             let payload = payload.clone();
             // Each request is a task, so that a slow reader of the answers does not use up the time of the others.
             let request = answers.requests.spawn(async move {
-                // This wait needs no timer, because the requests that hold the places end by the same deadline.
+                // These waits need no timer, because the requests that hold the places end by the same deadline.
+                let _ = turn.await;
                 let _place = places.acquire().await;
+                drop(end_turn);
                 let remaining = timeout.saturating_sub(started_at.elapsed());
                 if remaining.is_zero() {
                     return Err(RequestError::NotAsked);

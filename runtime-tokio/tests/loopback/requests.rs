@@ -1,8 +1,8 @@
-//! Requests over real sockets, with blocking calls.
+//! Requests over real sockets, from several threads.
 
 use std::thread;
 
-use rumormill_tokio::{NodeOptions, Query, RequestError, blocking};
+use rumormill_tokio::{Cluster, NodeOptions, Query, RequestError, blocking};
 
 use crate::{CHANNEL, TIMEOUT};
 
@@ -35,4 +35,19 @@ fn threads_ask_and_serve_until_their_members_leave() {
     assert!(matches!(error, RequestError::NotSent(_) | RequestError::Stopped), "{error}");
     bob.leave();
     server.join().unwrap();
+}
+
+/// The order matters because suspects must be asked last.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_query_asks_in_order_although_a_worker_runs_its_newest_task_first() {
+    let start = |name| Cluster::start(NodeOptions::quick(name, "127.0.0.1:0").unwrap());
+    let (ada, bob) = (start("ada").await.unwrap(), start("bob").await.unwrap());
+    ada.join(&[bob.local_addr()]).await.unwrap();
+    let asking = tokio::spawn(async move {
+        let mut answers = ada.query(Query::new(CHANNEL, b"", TIMEOUT).concurrency(1));
+        for member in ada.members() {
+            assert_eq!(answers.next().await, Some((member.name, Err(RequestError::NotServed))));
+        }
+    });
+    asking.await.unwrap();
 }
