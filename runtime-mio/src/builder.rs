@@ -21,8 +21,9 @@ pub struct NodeOptionsBuilder {
     advertise: Option<String>,
     config: Config,
     extra: ExtraConfig,
-    /// An invalid secret must fail the build, or the member would run without encryption.
+    /// An invalid secret or an empty keyring must fail the build, or the member would run without encryption.
     key_error: Option<KeyError>,
+    has_empty_keyring: bool,
 }
 
 impl NodeOptions {
@@ -49,6 +50,7 @@ impl NodeOptions {
             config: Config::quick(),
             extra: ExtraConfig::default(),
             key_error: None,
+            has_empty_keyring: false,
         }
     }
 }
@@ -84,17 +86,20 @@ impl NodeOptionsBuilder {
     ///
     /// Without a key, anybody who reaches the port can join the cluster.
     #[doc(alias("encryption", "secret"))]
-    pub fn key(mut self, secret: impl AsRef<[u8]>) -> Self {
+    pub fn key(self, secret: impl AsRef<[u8]>) -> Self {
         let mut keyring = Keyring::new();
         match Key::new(secret.as_ref()) {
             Ok(key) => _ = keyring.install(key).expect("an empty keyring has room"),
-            Err(error) => self.key_error = Some(error),
+            Err(error) => return Self { key_error: Some(error), ..self },
         }
         self.keyring(keyring)
     }
 
     /// Like [`key`](Self::key), with several keys, such as those that the member has saved during a key rotation.
-    pub fn keyring(self, keyring: Keyring) -> Self {
+    /// An empty keyring fails the build, so that a lost file of keys cannot turn the encryption off.
+    pub fn keyring(mut self, keyring: Keyring) -> Self {
+        self.key_error = None;
+        self.has_empty_keyring = keyring.is_empty();
         self.configure(|config| config.keyring = keyring)
     }
 
@@ -176,10 +181,14 @@ impl NodeOptionsBuilder {
     ///
     /// # Errors
     ///
-    /// [`StartError`] for an invalid name, address, key or setting, and for an unknown host.
+    /// [`StartError`] for an invalid name, key or setting, a malformed address, and an unknown host. Whether an address
+    /// can be bound or advertised shows only when the member starts.
     pub fn build(self) -> Result<NodeOptions, StartError> {
         if let Some(error) = self.key_error {
             return Err(StartError::Key(error));
+        }
+        if self.has_empty_keyring {
+            return Err(StartError::EmptyKeyring);
         }
         let params = Params::try_from(self.config)?.with(self.extra)?;
         let mut options = NodeOptions::new(self.name?, resolve_one(&self.bind)?, params);

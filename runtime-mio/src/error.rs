@@ -108,6 +108,9 @@ pub enum StartError {
     /// Invalid encryption key.
     #[error(transparent)]
     Key(KeyError),
+    /// The builder was given a keyring without a key.
+    #[error("the keyring is empty: install a key, or omit `keyring` to run without encryption")]
+    EmptyKeyring,
 }
 
 rumormill::debug_as_message!(StartError);

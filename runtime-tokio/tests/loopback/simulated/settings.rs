@@ -48,6 +48,9 @@ fn each_choice_reaches_the_options() {
 fn an_invalid_choice_fails_the_build() {
     assert!(matches!(builder("").build(), Err(StartError::Name(_))));
     assert!(matches!(builder("ada").key("").build(), Err(StartError::Key(_))));
+    assert!(builder("ada").key("").key([7; 16]).build().is_ok(), "the later call wins");
+    let keyless = builder("ada").keyring(rumormill::Keyring::new());
+    assert!(matches!(keyless.build(), Err(StartError::EmptyKeyring)));
     assert!(matches!(builder("ada").probes(SECOND, SECOND).build(), Err(StartError::Config(_))));
     assert!(matches!(builder("ada").relay_bytes_max(1).build(), Err(StartError::Config(_))));
 }
