@@ -9,10 +9,25 @@
 use core::time::Duration;
 
 use kv_config::settings::Settings;
-use rumormill::{Config, ConfigError, Params, Stagger};
+use rumormill::{Config, ConfigError, Mode, Params, Stagger};
 
 /// Probe interval of a node that must not probe, in milliseconds. This is seven weeks, because no setting turns probes off.
 pub(crate) const PROBES_OFF_MS: u32 = u32::MAX;
+
+/// Multiplier for the repeats of membership updates among relays that send neither probes nor push/pulls.
+const UNREPAIRED_RETRANSMIT_MULT: u32 = 12;
+
+/// Returns the configuration of a node that has joined.
+pub(crate) fn running_config(settings: &Settings) -> Config {
+    let mut config = settings.config();
+    let has_relays = config.rumor_mode == Mode::Matching && config.neighbors.is_empty();
+    // In a real cluster, probes and push/pulls correct a missed update of a region. Without them, the relays would disagree
+    // on the regions for the whole run, and would leave members out.
+    if settings.overrides.probe_interval_ms == Some(PROBES_OFF_MS) && has_relays {
+        config.retransmit_mult = UNREPAIRED_RETRANSMIT_MULT;
+    }
+    config
+}
 
 /// Phase of a node within a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +46,7 @@ pub(crate) enum Phase {
 impl Phase {
     /// Builds the parameters of this phase. `settings` must contain the node's neighbours, except while it is silent.
     pub(crate) fn params(self, settings: &Settings) -> Result<Params, ConfigError> {
-        let config = settings.config();
+        let config = running_config(settings);
         settings.params_with(match self {
             // Scheduling these timers draws no random number, so this phase leaves the run of a seed as it is.
             Self::Advertising => Config { stagger: Stagger::Start, heal_interval: None, ..config },

@@ -19,6 +19,7 @@ use super::row::Row;
 use super::script::Nodes;
 use super::wires::{Packet, Wires};
 use crate::experiment::{ClusterError, is_interrupted};
+use crate::node_params::running_config;
 use crate::replica::Replica;
 use crate::sim_node::wall;
 use crate::trace::{RumorTag, tag};
@@ -88,7 +89,7 @@ impl<'a> Simulation<'a> {
             let mut settings = Settings::new(PRESET, spec.mode(), spec.overrides(index));
             settings.neighbors = spec.links(index).iter().map(|&end| addrs[end]).collect();
             let params =
-                settings.params_with(Config { seen_for: SEEN_FOR, ..settings.config() })?;
+                settings.params_with(Config { seen_for: SEEN_FOR, ..running_config(&settings) })?;
             spawns.push((Spawn::numbered(index, params), Silent));
         }
         let active_at = vec![Instant::ZERO; addrs.len()];

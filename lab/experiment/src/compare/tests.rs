@@ -239,6 +239,15 @@ fn relays_pay_for_their_longer_paths_and_for_their_acks() {
 }
 
 #[test]
+fn relays_reach_every_node_of_a_faultless_network_without_waiting_for_repair() {
+    let mut plan = Plan { rows: vec![Row::Relays], ..plan(Topology::Hypercube, 8) };
+    (plan.setup.repeats, plan.setup.broadcasts) = (30, 16);
+    let relays = run(plan).rows.remove(0);
+    assert_within(0.0, relays.reached_percent.mean, 100.0, "reached nodes");
+    assert_within(10.0, relays.time_ms.mean, 30.0, "the longest path has three links");
+}
+
+#[test]
 fn all_pieces_of_a_relayed_payload_count_as_bytes_of_one_copy() {
     let mut plan = relay_plan(Topology::Full, 4);
     plan.setup.payload_bytes = 5_000;

@@ -121,7 +121,7 @@ pub enum RunError {
     #[error("the first node did not store the key: {0}")]
     Write(String),
     /// The folder contains a run with other parameters.
-    #[error("{}: contains a run with other parameters: name another --out", dir.display())]
+    #[error("{}: contains a run with other parameters: name another --out. Runs of another release cannot be continued either", dir.display())]
     Other {
         /// Path of the folder.
         dir: PathBuf,
