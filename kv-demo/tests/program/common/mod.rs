@@ -6,7 +6,7 @@ pub(crate) mod dns;
 pub(crate) mod redis;
 
 use std::fs::File;
-use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::sync::atomic::{AtomicU16, AtomicU32, Ordering};
@@ -256,7 +256,7 @@ pub(crate) struct Cell {
 }
 
 impl Cell {
-    /// Starts the server without waiting: commands retry until the cell has a leader.
+    /// Starts the server, and waits only until it listens. Commands retry until the cell has a leader.
     pub(crate) fn start(dir: &Dir) -> Self {
         Self::start_with(dir, &[])
     }
@@ -286,7 +286,12 @@ impl Cell {
             .stderr(File::create(dir.path().join("cell.log")).unwrap())
             .spawn()
             .unwrap();
-        Self { process, http }
+        let mut cell = Self { process, http };
+        wait_for("the server listens or has exited", || {
+            let has_exited = cell.process.try_wait().unwrap().is_some();
+            (has_exited || TcpStream::connect(http).is_ok()).then_some(())
+        });
+        cell
     }
 
     /// Process id.
