@@ -93,7 +93,9 @@ def recount_ring(traces: list[list[dict]]) -> Counter:
         sums["time_ms"] += (max(it["t"] for it in select(events, "recv") if it["id"] == rumor) - start) / NS_PER_MS
     sends = list_sends(traces)
     before, after = (sum(it["counters"]["packets_sent"] for it in select(events, kind)) for kind in ("mark", "end"))
-    expect(len(sends) == after - before, f"the traces have {len(sends)} of {after - before} datagrams")
+    # A node can still answer a ping after it has written its last counters.
+    counted = len(list_sends([trace[: trace.index(select(trace, "end")[0])] for trace in traces]))
+    expect(counted == after - before, f"the traces have {counted} of {after - before} datagrams")
     for a, b, send in sends:
         links = min((a - b) % RING_NODES, (b - a) % RING_NODES)
         size = links * (send["bytes"] + HEADERS_LEN)
