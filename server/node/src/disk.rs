@@ -231,8 +231,9 @@ impl Disk {
         let (mut watermark, positions) = Watermark::open(&watermark_path).map_err(folder_error)?;
         // The backup of a store without keys is empty too, but unlike a new file it is marked as closed.
         let is_backup = is_closed && position.is_none();
-        let is_new = content.known.is_empty() && content.records.is_empty() && !is_backup;
-        if is_new && position.is_none() {
+        let is_empty = content.known.is_empty() && content.records.is_empty();
+        let is_new = is_empty && position.is_none() && !is_backup;
+        if is_new {
             report_replaced(&path, &positions);
         }
         let loss = find_loss(position, &positions).filter(|_| !is_new);

@@ -253,6 +253,25 @@ fn a_rolled_back_store_opens_only_if_members_are_known() {
     }
 }
 
+#[test]
+fn damage_to_the_first_commit_does_not_pass_for_a_new_store() {
+    let (folder, crashed) = (Folder::new("first-commit"), Folder::new("first-commit-crashed"));
+    let (synced, progress) = mpsc::channel();
+    let (mut disk, _) =
+        Disk::open(&folder.0, Fsync::Always, move |count, _| _ = synced.send(count)).unwrap();
+    let (mut written, now) = (new_store(), Now { wall_ms: 1_700_000_000_000, steady_ms: 0 });
+    written.keep_changes();
+    written.set(now, b"key", b"precious", SetOptions::default()).unwrap();
+    disk.write(written.take_changes().unwrap());
+    assert!(progress.iter().any(|count| count > 0));
+    let mut bytes = fs::read(folder.0.join(FILE)).unwrap();
+    let at = bytes.windows(8).position(|it| it == b"precious").unwrap();
+    bytes[at] ^= 1;
+    fs::write(crashed.0.join(FILE), bytes).unwrap();
+    fs::copy(folder.0.join(WATERMARK_FILE), crashed.0.join(WATERMARK_FILE)).unwrap();
+    assert!(matches!(open(&crashed, Fsync::Always), Err(DiskError::Lost { .. })));
+}
+
 /// Opens the store, changes it, and closes it cleanly.
 fn change(folder: &Folder, store: &mut Store, change: impl FnOnce(&mut Store, Now)) {
     let (mut disk, _) = open(folder, Fsync::Always).unwrap();

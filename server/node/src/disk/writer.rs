@@ -24,6 +24,7 @@ use super::sort::last_changes_by_key;
 use super::{
     ABOUT, BALLOT_FILE_KEY, BALLOT_KEY, CACHE_LEN, CLOSED_ELSEWHERE, CLOSED_KEY, Fsync, ITEMS,
     MEMBERS_KEY, ORIGIN_STATE_KEY, POSITION_KEY, ROSTER_FILE_KEY, ROSTER_KEY, creation_time,
+    write_metadata,
 };
 
 /// Size of pending changes, in bytes, that triggers a write before the fsync delay has passed.
@@ -272,8 +273,12 @@ impl Writer {
         let position = Position { commits: self.position.commits + 1, ..self.position };
         if position.commits == 1 {
             // Sync the first watermark at once, so that it matches the database even after an early power loss.
-            self.watermark.write(position)?;
+            self.watermark.write(self.position)?;
             self.watermark.sync()?;
+            // Damage makes redb fall back by one commit. Without a position there, the store would pass for a new one,
+            // and the writes of the first commit would vanish without a report.
+            write_metadata(&database, POSITION_KEY, &self.position.to_bytes())
+                .map_err(to_io_error)?;
         }
         self.write_to(&database, position).map_err(to_io_error)?;
         (self.database, self.position, self.is_watermark_dirty) = (Some(database), position, true);
