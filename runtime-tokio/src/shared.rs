@@ -120,6 +120,7 @@ impl Shared {
 
     /// Locks the state without waking the driver: for reads, and for the driver itself.
     pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
+        // A free mutex proves that the call is not re-entrant, which spares the check below its second lock.
         if let Ok(state) = self.state.try_lock() {
             return state;
         }

@@ -124,7 +124,7 @@ impl Watermark {
 pub fn find_loss(found: Option<Position>, positions: &[Position]) -> Option<String> {
     let is_same = |it: &&Position| found.is_some_and(|found| found.database == it.database);
     let (Some(found), Some(last)) = (found, positions.iter().filter(is_same).max()) else {
-        // The watermark of the first commit is written before the commit.
+        // The watermark of the first commit may have been written before that commit.
         let is_older = positions.iter().any(|position| position.commits > 1);
         return is_older.then(|| "it is an older one".to_owned());
     };
