@@ -176,6 +176,19 @@ def write_until_full(writer: Server, sick: Server) -> None:
     wait_until(is_unready, f"{sick.name} is not ready, because its disk is full")
 
 
+def follower_disk_hangs(context: Context) -> None:
+    """A follower's disk hangs. The leader's first answer after the next write already says that no server may fail."""
+    cell = cell_in_memory(context)
+    disk = SickDisk(context, cell["a"])
+    leader = cell.start().transfer_leadership("b")
+    wait_until_healthy(cell)
+    with disk.stalled():
+        expect(leader.put("/v1/kv/key", "x").ok, "the write fails")
+        response = leader.get("/v1/operator/autopilot/health")
+        expect(response.status == 429 and json.loads(response.body)["FailureTolerance"] == 0, "a counts:", response)
+    wait_until(lambda: leader.get("/v1/operator/autopilot/health").ok, "the cell is healthy again")
+
+
 def full_follower_ready(context: Context) -> None:
     """A follower with a full disk is not ready and not counted, and a node sends its writes to the other servers."""
     cell = cell_in_memory(context)
@@ -297,6 +310,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 if __name__ == "__main__":
     main(
         leader_disk_hangs,
+        follower_disk_hangs,
         full_follower_ready,
         leader_disk_fills,
         cell_metrics_quorum,

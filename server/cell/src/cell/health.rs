@@ -173,6 +173,14 @@ impl Cell {
         voters.into_iter().filter(|&server| !self.is_responsive(server)).collect()
     }
 
+    /// Returns whether a follower counts as healthy although it lacks the entry at `index`. Only a leader can tell.
+    ///
+    /// For a committed entry, that ends within twice [`LAG_TICKS_MAX`], because the follower then counts as lagging.
+    pub(crate) fn has_healthy_follower_behind(&self, index: u64) -> bool {
+        let mut followers = self.consensus.followers();
+        followers.any(|(server, matched)| matched < index && self.is_healthy(server))
+    }
+
     pub(super) fn is_healthy(&self, server: ServerId) -> bool {
         self.health_of(server) == Health::Healthy
     }
