@@ -124,8 +124,9 @@ impl Watermark {
 pub fn find_loss(found: Option<Position>, positions: &[Position]) -> Option<String> {
     let is_same = |it: &&Position| found.is_some_and(|found| found.database == it.database);
     let (Some(found), Some(last)) = (found, positions.iter().filter(is_same).max()) else {
-        // The watermark of the first commit may have been written before that commit.
-        let is_older = positions.iter().any(|position| position.commits > 1);
+        // The watermark of the first commit may have been written before that commit. A journal record proves that
+        // the commit has happened.
+        let is_older = positions.iter().any(|it| it.commits > 1 || it.records > 0);
         return is_older.then(|| "it is an older one".to_owned());
     };
     let Position { commits, records, .. } = *last;
@@ -160,4 +161,17 @@ fn read(bytes: &[u8]) -> Option<Position> {
 fn checksum(bytes: &[u8]) -> u64 {
     let add = |sum: u64, &byte: &u8| (sum ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, add)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_empty_database_is_a_loss_as_soon_as_a_write_has_followed_its_first_commit() {
+        let is_loss = |(commits, records)| {
+            find_loss(None, &[Position { database: 7, commits, records }]).is_some()
+        };
+        assert_eq!([(1, 0), (1, 1), (2, 0)].map(is_loss), [false, true, true]);
+    }
 }
