@@ -153,8 +153,8 @@ These commands start a cluster of three nodes on one machine. Run each in a term
 
 Use the store from a fourth terminal. A value needs a moment to reach the other nodes:
 
-  curl 'http://127.0.0.1:30501/add?key=color&val=green'
-  sleep 1; curl 'http://127.0.0.1:30503/get?key=color'
+  kv-demo kv put color green --http 127.0.0.1:30501
+  sleep 1; kv-demo kv get color --http 127.0.0.1:30503
   kv-demo members --watch --http 127.0.0.1:30501
 
 Each flag is also a variable and a key of the configuration file. For example, --data-dir is KV_DEMO_DATA_DIR and \

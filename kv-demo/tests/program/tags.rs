@@ -56,6 +56,17 @@ fn tags_that_cannot_be_gossiped_are_refused() {
     }
 }
 
+#[test]
+fn only_tags_that_displace_the_advert_cause_a_warning() {
+    let dir = Dir::new("long-tags");
+    let warns = |(name, len, mode)| {
+        let tag = format!("a={}", "b".repeat(len));
+        Node::start(&dir, name, &["--tag", &tag, "--mode", mode]).log().contains("shorten --tag")
+    };
+    let nodes = [("a", 400, "matching"), ("b", 400, "classic"), ("c", 490, "matching")];
+    assert_eq!(nodes.map(warns), [false, false, true]);
+}
+
 /// `kv-demo watch --exec`, with the output of the watch and of its handlers.
 struct Watcher {
     process: Child,

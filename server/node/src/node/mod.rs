@@ -242,6 +242,7 @@ fn add_node(
     setup: &NodeSetup,
     params: Params,
 ) -> Result<NodeKey, NodeError> {
+    let wants_advert = params.advertise;
     let key = runtime.add(NodeOptions {
         name: setup.name.as_deref().map(NodeName::new).transpose()?,
         bind: setup.bind,
@@ -250,6 +251,12 @@ fn add_node(
         incarnation: None,
     })?;
     runtime.act(key, |node, now| setup.set_tags(node, now))?;
+    if wants_advert && runtime.act(key, |node, _| node.local().advert.is_none()) {
+        tracing::warn!(
+            "the tags leave no room to advertise this node's zone, region and restarts, so broadcasts may take longer \
+             paths: shorten --tag, or register a service instead"
+        );
+    }
     Ok(key)
 }
 
