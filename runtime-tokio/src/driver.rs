@@ -4,14 +4,17 @@
 //! It then *drains* the node: it polls the node's outputs and executes them, by sending datagrams, opening streams and
 //! delivering events to the application's subscriptions.
 
+use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 use std::{io, mem};
 
 use rumormill::{EventKind, Instant, Node, Output};
 use rumormill_mio::{RECEIVE_BATCH_MAX, ReceiveQueue, SendQueue, has_room_for_input};
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::mpsc;
 use tokio::task::coop::consume_budget;
 use tokio::task::yield_now;
@@ -114,7 +117,7 @@ impl Driver {
             crate::environment::select! {
                 () = self.port.readable(), if may_read => driver_loop.receive(),
                 () = self.port.writable(), if is_blocked => {}
-                () = self.shared.called.notified() => {}
+                () = self.shared.called.notified() => let_other_callers_run().await,
                 () = &mut timer => {}
             }
             driver_loop.flush();
@@ -137,6 +140,23 @@ impl Driver {
             sleep(PAUSE_INTERVAL).await;
         }
     }
+}
+
+/// Moves the driver behind the tasks that are ready to run, so that their calls can share a write.
+///
+/// A runtime with several threads runs a woken task next, so the driver would otherwise take a turn for each single call.
+/// [`yield_now`] waits for longer, and would slow requests on a busy runtime.
+async fn let_other_callers_run() {
+    // A runtime with one thread has put the driver at the end of its queue already.
+    let mut is_requeued = Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread;
+    poll_fn(|cx| {
+        if mem::replace(&mut is_requeued, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 /// State of the driver's loop.
