@@ -61,7 +61,12 @@ fn only_tags_that_displace_the_advert_cause_a_warning() {
     let dir = Dir::new("long-tags");
     let warns = |(name, len, mode)| {
         let tag = format!("a={}", "b".repeat(len));
-        Node::start(&dir, name, &["--tag", &tag, "--mode", mode]).log().contains("shorten --tag")
+        let mut node = Node::start(&dir, name, &["--tag", &tag, "--mode", mode]);
+        // Another thread writes the log, so the log is only complete when the node has ended.
+        wait_for("the node is ready", || (node.get("/readyz").0 == 200).then_some(()));
+        node.signal("TERM");
+        node.wait_end();
+        node.log().contains("shorten --tag")
     };
     let nodes = [("a", 400, "matching"), ("b", 400, "classic"), ("c", 490, "matching")];
     assert_eq!(nodes.map(warns), [false, false, true]);
