@@ -125,8 +125,8 @@ start() {
     local node=$1 settings
     settings=(--name "node$node" --bind "0.0.0.0:$(field "$node" 1)" --advertise "$(field "$node" 2)"
         --http "$(field "$node" 3)" --join "$(field $((node == 0)) 2)")
-    # The node that moves hears no confirmation of its keys once its address has gone. By default it can wait for one for
-    # longer than the others need to find it dead, and they would be right.
+    # The node that moves hears no confirmation of its keys once its address has gone. With the default timeout, its
+    # leave can outlast failure detection, and the others then declare the node dead.
     if [ "$node" = 4 ]; then settings+=(--leave-timeout 2s); fi
     in_host "$(field "$node" 0)" "$kv" node "${settings[@]}" --check | grep -qx 'mode = "matching"' \
         || fail "node$node does not choose mode matching by itself"

@@ -175,7 +175,7 @@ impl Cell {
 
     /// Returns whether a follower counts as healthy although it lacks the entry at `index`. Only a leader can tell.
     ///
-    /// For a committed entry, that ends within twice [`LAG_TICKS_MAX`], because the follower then counts as lagging.
+    /// A follower that lacks a committed entry counts as lagging after at most twice [`LAG_TICKS_MAX`].
     pub(crate) fn has_healthy_follower_behind(&self, index: u64) -> bool {
         let mut followers = self.consensus.followers();
         followers.any(|(server, matched)| matched < index && self.is_healthy(server))
