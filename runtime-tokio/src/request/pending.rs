@@ -4,7 +4,7 @@
 //! incarnation then, as it does after a refutation or a change of its metadata. So the caller sends an *inquiry*, which
 //! the member refuses if it does not have the request. Messages stay in order, so an answer precedes that refusal.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use rumormill::{BootEpoch, Incarnation, Instant, Node, NodeName};
@@ -25,6 +25,9 @@ pub(super) struct PendingRequests {
     incarnations: BTreeMap<RequestId, Option<Incarnation>>,
     /// Version of the member list for which all inquiries have been sent.
     members_version: Option<u64>,
+    /// A version of the member list, and the recipients that show a boot epoch in that version. This cache spares each
+    /// request the parsing of its recipient's tags.
+    recipients_with_epoch: (u64, BTreeSet<NodeName>),
 }
 
 impl PendingRequests {
@@ -36,6 +39,7 @@ impl PendingRequests {
             next_id: u64::from(epoch.0) << 32,
             incarnations: BTreeMap::new(),
             members_version: None,
+            recipients_with_epoch: (0, BTreeSet::new()),
         }
     }
 
@@ -53,7 +57,18 @@ impl PendingRequests {
 
     /// Records that the node has queued a request. An earlier inquiry would overtake the request.
     pub(super) fn on_queued(&mut self, node: &Node, to: &NodeName, id: RequestId) {
-        if let Some(member) = node.member(to.as_bytes()).filter(|it| it.advert.is_none()) {
+        let (version, recipients) = &mut self.recipients_with_epoch;
+        if *version != node.members_version() {
+            *version = node.members_version();
+            recipients.clear();
+        }
+        if recipients.contains(to) {
+            return;
+        }
+        let Some(member) = node.member(to.as_bytes()) else { return };
+        if member.advert.is_some() {
+            recipients.insert(to.clone());
+        } else {
             self.incarnations.insert(id, Some(member.incarnation));
         }
     }

@@ -78,6 +78,31 @@ fn a_request_survives_a_new_incarnation_of_its_recipient_but_not_a_restart() {
 }
 
 #[test]
+fn a_request_notices_the_restart_of_a_recipient_that_no_longer_shows_its_epoch() {
+    simulate(0..2, async |sim| {
+        let [ada, bob] = start_pair().await;
+        let to = bob.name();
+        bob.set_tags([("version", "1")])?;
+        sleep(3 * SECOND).await;
+        assert_eq!(ada.request(&to, CHANNEL, b"", MINUTE).await, Err(RequestError::NotServed));
+
+        bob.call(|node, now| node.set_meta(now, b"version=1"))?;
+        sleep(3 * SECOND).await;
+        let mut requests = bob.serve(CHANNEL)?;
+        let lost = tokio::spawn(async move { ada.request(&to, CHANNEL, b"", MINUTE).await });
+        let _request = requests.next().await.unwrap();
+        sleep(SECOND).await;
+
+        sim.crash("bob").await;
+        let bob = start("bob", 2).await;
+        bob.join_hosts(["ada:7946"]).await?;
+        sim.wait_until(3 * SECOND, || lost.is_finished()).await;
+        assert_eq!(lost.await?, Err(RequestError::MemberLost));
+        Ok(())
+    });
+}
+
+#[test]
 fn a_map_is_incomplete_while_its_holder_cannot_answer() {
     for obstacle in ["old address", "partition", "blocked UDP"] {
         simulate(0..2, async |sim| {
