@@ -384,9 +384,13 @@ impl Difference {
     }
 
     /// Returns the size of the change in whole percent of the former value, which must not be zero. A saving is never
-    /// rounded up to 100 %, which would say that nothing is left.
+    /// rounded up to 100 %, which would say that nothing is left. For a similar reason, a change of less than 1 % keeps
+    /// its first significant digit.
     pub(crate) fn percent(&self) -> f64 {
         let percent = 100.0 * self.change.mean.abs() / self.before.mean;
+        if percent < 1.0 {
+            return format!("{percent:.0e}").parse().unwrap_or(percent);
+        }
         if (99.0..100.0).contains(&percent) { 99.0 } else { percent.round() }
     }
 }

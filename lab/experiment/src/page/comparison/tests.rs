@@ -146,6 +146,11 @@ fn the_short_answers_keep_gains_losses_and_overlaps_apart() {
     // Two pairs with the same timing disagree, so the timing alone no longer names the condition.
     (mixed.gains[1].before, mixed.gains[1].after) = (Row::OverlayTicks, Row::NeighboursTicks);
     assert!(render(&mixed).contains("ms) against random members when nodes wait for ticks;"));
+
+    for (after, percent) in [(100.032, "0.03"), (100.27, "0.3"), (100.98, "1")] {
+        mixed.gains[0].time_ms = difference(after, Verdict::Loss);
+        assert!(render(&mixed).contains(&format!(">{percent}&nbsp;% more")), "{percent}");
+    }
 }
 
 #[test]
