@@ -121,3 +121,15 @@ fn a_narrow_line_to_several_sites_is_not_taken_for_a_slow_uplink() {
 fn a_large_payload_on_a_very_narrow_line_gets_nobody_suspected() {
     run_sites(2153).unwrap();
 }
+
+#[test]
+#[ignore = "a known limit: sites of two members cause additional copies"]
+fn small_sites_get_one_copy_after_a_route_has_become_longer() {
+    run_sites(990_022).unwrap();
+}
+
+#[test]
+#[ignore = "a known limit: the member reports 1 of its 15 losses"]
+fn a_distant_member_whose_udp_is_blocked_reports_all_its_losses() {
+    run_trial(990_095).unwrap();
+}
