@@ -258,7 +258,7 @@ impl Comparison {
         let control = self.figures(gain.after).filter(|figures| figures.row.has_trees());
         let control = control.map(|figures| {
             format!(
-                " Ids and other control messages add {} kB.",
+                " Ids and other control messages add {} kB without headers.",
                 kilobytes(figures.control_bytes.mean)
             )
         });
