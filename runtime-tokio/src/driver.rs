@@ -117,7 +117,7 @@ impl Driver {
             crate::environment::select! {
                 () = self.port.readable(), if may_read => driver_loop.receive(),
                 () = self.port.writable(), if is_blocked => {}
-                () = self.shared.called.notified() => let_other_callers_run().await,
+                () = self.shared.called.notified() => let_other_callers_run(&self.shared).await,
                 () = &mut timer => {}
             }
             driver_loop.flush();
@@ -146,9 +146,15 @@ impl Driver {
 ///
 /// A runtime with several threads runs a woken task next, so the driver would otherwise take a turn for each single call.
 /// [`yield_now`] waits for longer, and would slow requests on a busy runtime.
-async fn let_other_callers_run() {
-    // A runtime with one thread has put the driver at the end of its queue already.
-    let mut is_requeued = Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread;
+async fn let_other_callers_run(shared: &Shared) {
+    // A runtime with one thread has put the driver at the end of its queue already. Without concurrent requests, a pass
+    // through the queue of a busy runtime would only delay the call.
+    if Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread
+        || !shared.lock().requests.has_concurrent_callers()
+    {
+        return;
+    }
+    let mut is_requeued = false;
     poll_fn(|cx| {
         if mem::replace(&mut is_requeued, true) {
             return Poll::Ready(());

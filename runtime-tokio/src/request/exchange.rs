@@ -198,6 +198,11 @@ impl Exchange {
         }
     }
 
+    /// Returns whether several requests of this member wait for their answers.
+    pub(crate) fn has_concurrent_callers(&self) -> bool {
+        self.pending.len() > 1
+    }
+
     /// Offers the waiting answers to the node again, and sends due inquiries. Returns whether the node may have new output.
     pub(crate) fn send_waiting(&mut self, node: &mut Node, now: Instant) -> bool {
         self.outbox.retry(node, now) || self.pending.send_inquiries(node, now)

@@ -157,7 +157,7 @@ impl Shared {
             state.requests.on_message(&mut state.node, self.now(), to, &message.into());
         } else {
             let queued = self.send_when_room(to, CHANNEL, &message, |state, _| {
-                state.requests.pending.on_queued(&state.node, to, id);
+                state.requests.pending.on_queued(&state.node, id);
             });
             tokio::select! {
                 biased;

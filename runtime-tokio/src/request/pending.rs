@@ -15,19 +15,58 @@ use super::message::{CHANNEL, Message, RequestId};
 
 type Outcome = Result<Bytes, RequestError>;
 
-/// The waiting callers by request id, each with the recipient of its request. A caller that gives up removes its entry.
+/// The way in which a request notices a restart of its recipient.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum RestartCheck {
+    /// The node has not queued the request, so an inquiry would overtake the request.
+    NotQueued,
+    /// The recipient shows a boot epoch, so the node reports a restart.
+    Epoch,
+    /// We last sent the request or an inquiry at this incarnation of the recipient.
+    Incarnation(Incarnation),
+    /// The last inquiry has failed, and must be repeated.
+    InquiryFailed,
+}
+
+#[derive(Debug)]
+struct Caller {
+    to: NodeName,
+    outcome: oneshot::Sender<Outcome>,
+    check: RestartCheck,
+}
+
+/// The recipients that show a boot epoch. This cache spares each request the parsing of its recipient's tags.
+#[derive(Debug, Default)]
+struct EpochCache {
+    members_version: u64,
+    names: BTreeSet<NodeName>,
+}
+
+impl EpochCache {
+    fn shows_epoch(&mut self, node: &Node, name: &NodeName) -> bool {
+        if self.members_version != node.members_version() {
+            self.members_version = node.members_version();
+            self.names.clear();
+        }
+        if self.names.contains(name) {
+            return true;
+        }
+        let shows_epoch = node.member(name.as_bytes()).is_some_and(|it| it.advert.is_some());
+        if shows_epoch {
+            self.names.insert(name.clone());
+        }
+        shows_epoch
+    }
+}
+
+/// The waiting callers by request id. A caller that gives up removes its entry.
 #[derive(Debug)]
 pub(super) struct PendingRequests {
-    callers: BTreeMap<RequestId, (NodeName, oneshot::Sender<Outcome>)>,
+    callers: BTreeMap<RequestId, Caller>,
     next_id: u64,
-    /// For each request to a member without a boot epoch, the incarnation at which we last sent the request or an inquiry.
-    /// `None` means that the inquiry has failed.
-    incarnations: BTreeMap<RequestId, Option<Incarnation>>,
     /// Version of the member list for which all inquiries have been sent.
     members_version: Option<u64>,
-    /// A version of the member list, and the recipients that show a boot epoch in that version. This cache spares each
-    /// request the parsing of its recipient's tags.
-    recipients_with_epoch: (u64, BTreeSet<NodeName>),
+    epochs: EpochCache,
 }
 
 impl PendingRequests {
@@ -37,46 +76,40 @@ impl PendingRequests {
         Self {
             callers: BTreeMap::new(),
             next_id: u64::from(epoch.0) << 32,
-            incarnations: BTreeMap::new(),
             members_version: None,
-            recipients_with_epoch: (0, BTreeSet::new()),
+            epochs: EpochCache::default(),
         }
     }
 
-    pub(super) fn add(&mut self, to: NodeName, caller: oneshot::Sender<Outcome>) -> RequestId {
+    pub(super) fn len(&self) -> usize {
+        self.callers.len()
+    }
+
+    pub(super) fn add(&mut self, to: NodeName, outcome: oneshot::Sender<Outcome>) -> RequestId {
         let id = RequestId(self.next_id);
         self.next_id = self.next_id.wrapping_add(1);
-        self.callers.insert(id, (to, caller));
+        self.callers.insert(id, Caller { to, outcome, check: RestartCheck::NotQueued });
         id
     }
 
     pub(super) fn remove(&mut self, id: RequestId) {
         self.callers.remove(&id);
-        self.incarnations.remove(&id);
     }
 
-    /// Records that the node has queued a request. An earlier inquiry would overtake the request.
-    pub(super) fn on_queued(&mut self, node: &Node, to: &NodeName, id: RequestId) {
-        let (version, recipients) = &mut self.recipients_with_epoch;
-        if *version != node.members_version() {
-            *version = node.members_version();
-            recipients.clear();
-        }
-        if recipients.contains(to) {
-            return;
-        }
-        let Some(member) = node.member(to.as_bytes()) else { return };
-        if member.advert.is_some() {
-            recipients.insert(to.clone());
-        } else {
-            self.incarnations.insert(id, Some(member.incarnation));
+    /// Records that the node has queued a request.
+    pub(super) fn on_queued(&mut self, node: &Node, id: RequestId) {
+        let Some(Caller { to, check, .. }) = self.callers.get_mut(&id) else { return };
+        if self.epochs.shows_epoch(node, to) {
+            *check = RestartCheck::Epoch;
+        } else if let Some(member) = node.member(to.as_bytes()) {
+            *check = RestartCheck::Incarnation(member.incarnation);
         }
     }
 
     /// Makes a failed inquiry due again, if its caller still waits.
     pub(super) fn on_inquiry_failed(&mut self, id: RequestId) {
-        if let Some(incarnation) = self.incarnations.get_mut(&id) {
-            *incarnation = None;
+        if let Some(caller) = self.callers.get_mut(&id) {
+            caller.check = RestartCheck::InquiryFailed;
             self.members_version = None;
         }
     }
@@ -88,13 +121,19 @@ impl PendingRequests {
             return false;
         }
         let mut has_sent = false;
-        for (&id, incarnation) in &mut self.incarnations {
-            let Some((to, _)) = self.callers.get(&id) else { continue };
-            let current = node.member(to.as_bytes()).map(|member| member.incarnation);
-            if current != *incarnation
+        for (&id, Caller { to, check, .. }) in &mut self.callers {
+            // A recipient can stop showing its epoch while the request waits, and that change may itself be a restart.
+            if *check == RestartCheck::NotQueued
+                || (*check == RestartCheck::Epoch && self.epochs.shows_epoch(node, to))
+            {
+                continue;
+            }
+            let Some(member) = node.member(to.as_bytes()) else { continue };
+            let current = RestartCheck::Incarnation(member.incarnation);
+            if current != *check
                 && node.send_reliable(now, to, CHANNEL, &Message::Inquiry { id }.encode()).is_ok()
             {
-                *incarnation = current;
+                *check = current;
                 has_sent = true;
             }
         }
@@ -103,17 +142,17 @@ impl PendingRequests {
 
     /// Wakes the caller of a request, provided that the request went to `member`.
     pub(super) fn finish(&mut self, id: RequestId, member: &NodeName, outcome: Outcome) {
-        if self.callers.get(&id).is_some_and(|(to, _)| to == member)
-            && let Some((_, caller)) = self.callers.remove(&id)
+        if self.callers.get(&id).is_some_and(|caller| caller.to == *member)
+            && let Some(caller) = self.callers.remove(&id)
         {
             // Sending fails if the caller has just given up.
-            let _ = caller.send(outcome);
+            let _ = caller.outcome.send(outcome);
         }
     }
 
     /// Fails all requests to a member that has failed, left or restarted.
     pub(super) fn fail_member(&mut self, member: &NodeName) {
-        let ids = self.callers.iter().filter(|(_, (to, _))| to == member).map(|(id, _)| *id);
+        let ids = self.callers.iter().filter(|(_, caller)| caller.to == *member).map(|(id, _)| *id);
         for id in ids.collect::<Vec<_>>() {
             self.finish(id, member, Err(RequestError::MemberLost));
         }

@@ -78,23 +78,31 @@ fn a_request_survives_a_new_incarnation_of_its_recipient_but_not_a_restart() {
 }
 
 #[test]
-fn a_request_notices_the_restart_of_a_recipient_that_no_longer_shows_its_epoch() {
-    simulate(0..2, async |sim| {
+fn a_request_notices_a_restart_whenever_its_recipient_shows_or_hides_its_epoch() {
+    // Each bit of the seed decides for one stage whether the recipient shows its epoch.
+    simulate(0..16, async |sim| {
+        let begin_stage = async |member: &Cluster, stage: u8| {
+            match (sim.seed() >> stage) & 1 {
+                0 => member.set_tags([("version", "1")]).unwrap(),
+                _ => member.call(|node, now| node.set_meta(now, b"version=1")).unwrap(),
+            }
+            sleep(3 * SECOND).await;
+        };
         let [ada, bob] = start_pair().await;
         let to = bob.name();
-        bob.set_tags([("version", "1")])?;
-        sleep(3 * SECOND).await;
+        begin_stage(&bob, 0).await;
         assert_eq!(ada.request(&to, CHANNEL, b"", MINUTE).await, Err(RequestError::NotServed));
 
-        bob.call(|node, now| node.set_meta(now, b"version=1"))?;
-        sleep(3 * SECOND).await;
+        begin_stage(&bob, 1).await;
         let mut requests = bob.serve(CHANNEL)?;
         let lost = tokio::spawn(async move { ada.request(&to, CHANNEL, b"", MINUTE).await });
         let _request = requests.next().await.unwrap();
-        sleep(SECOND).await;
+        begin_stage(&bob, 2).await;
+        assert!(!lost.is_finished());
 
         sim.crash("bob").await;
         let bob = start("bob", 2).await;
+        begin_stage(&bob, 3).await;
         bob.join_hosts(["ada:7946"]).await?;
         sim.wait_until(3 * SECOND, || lost.is_finished()).await;
         assert_eq!(lost.await?, Err(RequestError::MemberLost));
