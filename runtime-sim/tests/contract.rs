@@ -123,7 +123,7 @@ fn a_large_payload_on_a_very_narrow_line_gets_nobody_suspected() {
 }
 
 #[test]
-#[ignore = "a known limit: sites of two members cause additional copies"]
+#[ignore = "a known limit: the lines carry 151 % of the needed bytes"]
 fn small_sites_get_one_copy_after_a_route_has_become_longer() {
     run_sites(990_022).unwrap();
 }

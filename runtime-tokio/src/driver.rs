@@ -142,7 +142,7 @@ impl Driver {
     }
 }
 
-/// Moves the driver behind the tasks that are ready to run, so that their calls can share a write.
+/// While several requests are pending, moves the driver behind the ready tasks, so that their calls can share a write.
 ///
 /// A runtime with several threads runs a woken task next, so the driver would otherwise take a turn for each single call.
 /// [`yield_now`] waits for longer, and would slow requests on a busy runtime.

@@ -36,6 +36,7 @@ struct Caller {
 }
 
 /// The recipients that show a boot epoch. This cache spares each request the parsing of its recipient's tags.
+/// It holds only names from one version of the member list, so the limit of that list bounds its size.
 #[derive(Debug, Default)]
 struct EpochCache {
     members_version: u64,
