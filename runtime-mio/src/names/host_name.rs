@@ -82,6 +82,12 @@ impl HostName {
         Self { text, resolve, addresses, error: None, started_at: None, running: None }
     }
 
+    /// Returns the name as it was given.
+    #[must_use]
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
     /// Returns the answer of the last successful lookup, which is empty if there was none.
     #[must_use]
     pub const fn addresses(&self) -> &Addresses {

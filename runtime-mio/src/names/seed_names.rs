@@ -102,8 +102,12 @@ impl SeedNames {
 
     /// Iterates over the addresses of the names that lead to a live member. The member can do without these seeds.
     pub fn reached_addresses(&self) -> impl Iterator<Item = SocketAddr> + '_ {
-        let reached = self.names.iter().filter(|name| name.is_reached());
-        reached.flat_map(|name| name.host.addresses.all())
+        self.reached_hosts().flat_map(|host| host.addresses.all())
+    }
+
+    /// Iterates over the names that lead to another live member.
+    pub fn reached_hosts(&self) -> impl Iterator<Item = &HostName> {
+        self.names.iter().filter(|name| name.is_reached()).map(|name| &name.host)
     }
 
     /// Notices the answer of a seed, and the suspicion of a member.

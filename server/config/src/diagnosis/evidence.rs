@@ -48,6 +48,8 @@ pub struct Evidence {
     pub(super) route: RouteEvidence,
     /// Names of the failed nodes that have been absent for longer than the store's tombstones cover.
     pub(super) absent_too_long: Vec<String>,
+    /// Names of the members of the node's last run that the node has not met again.
+    pub(super) unmet: Vec<String>,
     /// Smallest MTU of this host's network interfaces.
     pub(super) mtu: Option<u64>,
     /// Errors in files that define services.
@@ -111,6 +113,7 @@ impl Evidence {
             left_behind: Vec::new(),
             route: RouteEvidence::default(),
             absent_too_long: Vec::new(),
+            unmet: Vec::new(),
             mtu: None,
             file_errors: Vec::new(),
             now_ms: 0,
@@ -142,6 +145,7 @@ impl Evidence {
         let members = |metric| parse_labels(text, metric, "member", "");
         self.left_behind.extend(members("rumormill_member_left_behind"));
         self.absent_too_long.extend(members("rumormill_kv_member_outlasts_tombstones"));
+        self.unmet.extend(members("rumormill_saved_member_unmet"));
     }
 
     /// Adds the response of the cell's `/v1/redis`. A response in another format adds nothing.

@@ -268,6 +268,19 @@ fn uses_networks(view: &MembersView) -> bool {
     !view.members.iter().all(|member| member.addr.parse().is_ok_and(is_loopback))
 }
 
+/// Names the saved members that the node has not met. This is only a note, because a cluster may have shrunk on purpose.
+pub(super) fn unmet_note(evidence: &Evidence) -> Option<Problem> {
+    let names: Vec<_> = evidence.unmet.iter().map(String::as_str).collect();
+    names.first()?;
+    Some(Problem::new(
+        format!(
+            "the node remembers {} from an earlier run, and has had no contact since its start",
+            enumerate(&names)
+        ),
+        "run `kv-demo join HOST:PORT` for a member that runs, and `kv-demo forget NAME` for one that is gone for good",
+    ))
+}
+
 /// Returns the notes of `doctor` about the route. They do not change the exit code, because the cluster still works.
 pub(super) fn route_notes(evidence: &Evidence) -> Vec<Problem> {
     let (route, own) = (&evidence.route, &evidence.view.node);

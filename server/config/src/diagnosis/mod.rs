@@ -67,7 +67,7 @@ pub fn diagnose(evidence: &Evidence) -> Vec<Problem> {
     let notes = services::notes(evidence).into_iter();
     let notes = notes.chain(host::store_note(evidence)).chain(host::tombstone_note(evidence));
     let notes = notes.chain(cell::redis_notes(evidence));
-    let notes = notes.chain(gossip::route_notes(evidence));
+    let notes = notes.chain(gossip::route_notes(evidence)).chain(gossip::unmet_note(evidence));
     found.extend(notes.map(|note| Problem { is_note: true, ..note }));
     found
 }

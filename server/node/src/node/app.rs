@@ -28,6 +28,7 @@ use super::name_conflicts::{self, NameConflicts};
 use super::restore::RestoredNode;
 use super::roster::Roster;
 use super::route_log::RouteLog;
+use super::seed_answers::{SeedAnswers, seed_texts};
 use super::seeds;
 use super::snapshot::NodeSnapshot;
 use super::startup::{Resolution, Startup};
@@ -87,6 +88,7 @@ pub(crate) struct KvApp {
     /// Seeds that were given as addresses; they are retried indefinitely.
     seeds: Vec<SocketAddr>,
     silent_seeds: SilentSeeds,
+    seed_answers: SeedAnswers,
     roster: Roster,
     uptime: UptimeReporter,
     joins: Joins,
@@ -104,7 +106,7 @@ impl KvApp {
         restored: RestoredNode,
         settings: AppSettings,
     ) -> Self {
-        let RestoredNode { started_at, mut store_service, members, roster, elector } = restored;
+        let RestoredNode { started_at, mut store_service, members, mut roster, elector } = restored;
         let AppSettings {
             host,
             seeds,
@@ -115,6 +117,7 @@ impl KvApp {
             uptime,
         } = settings;
         crate::channels::assign_classes(node);
+        roster.set_seeds(seed_texts(&seeds, &seed_names));
         node.join(time.now, &seeds);
         // Each address is tried once. Afterwards the roster searches for the members by name.
         node.join(time.now, &members);
@@ -139,6 +142,7 @@ impl KvApp {
             readiness_log: ReadinessLog::default(),
             watchers: Watchers::default(),
             changes: ChangeLog::default(),
+            seed_answers: SeedAnswers::new(&seeds, &seed_names),
             seed_names,
             has_seed_answered: false,
             seeds,
@@ -165,6 +169,7 @@ impl KvApp {
             elector: self.elector.as_ref(),
             clients: self.clients.as_ref(),
             startup: &self.startup,
+            roster: &self.roster,
             name_conflicts: &self.name_conflicts,
             is_leaving: self.leave.has_begun(),
             cells: &self.directory.cells,
@@ -331,7 +336,8 @@ impl KvApp {
         if let Some(encoded) = self.roster.update(node, now) {
             self.store_service.save_roster(encoded);
         }
-        self.roster.search(node, now);
+        let have_seeds_answered = self.seed_answers.update(node, &self.seed_names);
+        self.roster.search(node, now, have_seeds_answered);
     }
 
     fn join_once(
@@ -448,6 +454,7 @@ impl KvApp {
             tracing::warn!(%seed, "{CELL_JOINED}");
         }
         self.on_conflict_answer(node, time, seed);
+        self.seed_answers.on_answer(node, seed);
         self.has_seed_answered = true;
     }
 
@@ -517,7 +524,7 @@ impl KvApp {
                 self.name_conflicts.on_claim(time.now, &name, other);
             }
             Fact::StrangerRefused { from, reason } => warn_of_stranger(from, &reason),
-            Fact::LeaveDone => self.leave.finish(node),
+            Fact::LeaveDone => self.leave.finish(node, &mut self.store_service),
             _ => {}
         }
     }

@@ -137,7 +137,7 @@ impl Leave {
     }
 
     /// Logs what the leave has achieved and given up, and answers the waiting requests. Call this on `LeaveDone`.
-    pub(super) fn finish(&mut self, node: &Node) {
+    pub(super) fn finish(&mut self, node: &Node, store: &mut StoreService) {
         let Some(report) = self.report(node) else {
             debug_assert!(false, "the gossip layer leaves only after the drain");
             return;
@@ -146,6 +146,8 @@ impl Leave {
             tracing::warn!("the node has left the cluster: {report}");
         } else {
             tracing::info!("the node has left the cluster: {report}");
+            // After a failure the operator starts the node again, and the node then needs its saved members.
+            store.forget_members_if_decommissioned();
         }
         for reply in self.replies.drain(..) {
             // The receiver is gone if the client has given up.

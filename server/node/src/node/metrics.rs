@@ -1,16 +1,29 @@
 //! A node's metrics in Prometheus' text format.
 
 use kv_catalog::{Catalog, Health, Instance};
+use kv_config::names;
 use rumormill::Node;
 use rumormill_host::metrics::Metrics;
 
+use super::roster::Roster;
 use super::store_service::StoreService;
 use crate::resp::Clients;
 
 /// Returns the metrics of gossip, of the store, and of the Redis port if there is one.
-pub(super) fn collect(node: &Node, store: &StoreService, clients: Option<&Clients>) -> Metrics {
+pub(super) fn collect(
+    node: &Node,
+    store: &StoreService,
+    roster: &Roster,
+    clients: Option<&Clients>,
+) -> Metrics {
     let mut metrics = Metrics(node.figures());
     store.add_metrics(&mut metrics);
+    metrics.add_labelled(
+        "saved_member_unmet",
+        "1 for each member that the data directory lists, and that this node has not met since its start.",
+        "member",
+        roster.unmet().map(|(name, _)| (names::text(name), 1)),
+    );
     let help = "Messages published here that another node did not acknowledge, counted once for each such node.";
     metrics.add("pubsub_messages_lost_total", help, clients.map_or(0, Clients::lost_messages));
     for metric in clients.map(Clients::metrics).unwrap_or_default() {

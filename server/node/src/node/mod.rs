@@ -21,6 +21,7 @@ mod persistence;
 mod restore;
 mod roster;
 mod route_log;
+mod seed_answers;
 mod seeds;
 mod setup;
 #[cfg(test)]

@@ -53,6 +53,7 @@ pub(crate) struct Persistence {
     /// Time at which the current batch is queued.
     save_at: Option<Instant>,
     fault: Option<HostFault>,
+    has_forgotten_members: bool,
 }
 
 impl Persistence {
@@ -67,6 +68,7 @@ impl Persistence {
             now: Instant::ZERO,
             save_at: None,
             fault: None,
+            has_forgotten_members: false,
         }
     }
 
@@ -148,7 +150,16 @@ impl Persistence {
     }
 
     pub(super) fn save_members(&self, members: &[SocketAddr]) {
-        self.disk.save_members(members.iter().copied().take(MEMBERS_MAX).collect());
+        if !self.has_forgotten_members {
+            self.disk.save_members(members.iter().copied().take(MEMBERS_MAX).collect());
+        }
+    }
+
+    /// Erases the roster and the members' addresses. The last turn of the event loop cannot save the addresses again.
+    pub(super) fn forget_members(&mut self) {
+        self.save_roster(Bytes::new());
+        self.save_members(&[]);
+        self.has_forgotten_members = true;
     }
 }
 

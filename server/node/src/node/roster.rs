@@ -2,18 +2,19 @@
 //!
 //! Suppose that A, B and C lose their power, and boot a minute before their switch. Their first attempts to join fail, and
 //! the gossip layer heals only the partitions that it has seen begin. So A keeps looking for B and C until it has met them
-//! once. From then on the gossip layer is responsible for them.
+//! once, or until all of its seeds have answered. From then on the gossip layer is responsible for them.
 //!
 //! B's address may have gone to another cluster, and so may B's name, which is that address by default. So A does not join B,
-//! but sends it an *invitation*. B joins A only if B remembers A too. The roster keeps a node that has left, so that its
-//! invitation is accepted, but does not invite that node. Any member is dropped after a day of running time without it.
+//! but sends it an *invitation*. B joins A only if B remembers A's name at A's address. The roster keeps a node that has left,
+//! so that its invitation is accepted, but does not invite that node. Any member is dropped after a day of running time
+//! without it.
 //!
 //! ```text
-//! roster:  version | (name | address as text | kind | seconds until the entry expires)...
+//! roster:  version | number of seeds | seed as text... | (name | address as text | kind | seconds until the entry expires)...
 //! ```
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -26,7 +27,9 @@ use rumormill::{Instant, Member, MemberState, Node, NodeName};
 use super::name_conflicts::{decode_report, encode_report};
 use crate::channels::INVITATIONS;
 
-const VERSION: u8 = 1;
+const VERSION: u8 = 2;
+/// The format of release 0.1.7, which has no seeds.
+const VERSION_WITHOUT_SEEDS: u8 = 1;
 /// Running time after which an absent member is dropped. The gossip layer gives up on a dead member after the same time.
 const KEPT_FOR: Duration = Duration::from_secs(24 * 3_600);
 /// Maximum number of members. Beyond it, those that have been absent for longest are dropped.
@@ -45,6 +48,8 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
 #[derive(Debug, Default)]
 pub(super) struct Roster {
     entries: BTreeMap<NodeName, RosterEntry>,
+    /// The setting `--join` under which the members were met. It is `None` if the saved roster does not say.
+    seeds: Option<BTreeSet<String>>,
     /// The encoding that the disk has.
     saved: Bytes,
     /// Version of the member list at the last update. `None` forces an update.
@@ -75,12 +80,36 @@ struct RosterEntry {
 impl Roster {
     /// Reads the roster of the last run. `saved` is empty if there is none.
     pub(super) fn restore(now: Instant, saved: Bytes) -> Self {
-        let entries = decode(now, &saved).unwrap_or_else(|error| {
+        let roster = decode(now, &saved).unwrap_or_else(|error| {
             // The keys matter more than the roster, and the seeds or the other members may still lead to the cluster.
             tracing::warn!(%error, "the saved members cannot be read: run `kv-demo join` if the node stays alone");
-            BTreeMap::new()
+            Self::default()
         });
-        Self { entries, saved, searched_at: now, ..Self::default() }
+        Self { saved, searched_at: now, ..roster }
+    }
+
+    /// Records the setting `--join` of this run, and drops the saved servers if it names wholly different seeds.
+    ///
+    /// The operator has then pointed the node at another cell. Servers admit every node, so a search would merge the two.
+    pub(super) fn set_seeds(&mut self, seeds: BTreeSet<String>) {
+        if !seeds.is_empty() && self.seeds.as_ref().is_some_and(|saved| saved.is_disjoint(&seeds)) {
+            let before = self.entries.len();
+            self.entries.retain(|_, entry| entry.kind != EntryKind::Server);
+            if self.entries.len() < before {
+                tracing::info!(
+                    "--join has changed, so the node forgets the servers of its last run"
+                );
+            }
+        }
+        self.seeds = Some(seeds);
+    }
+
+    /// Iterates over the members of the last run that have not left, and that the node has not met in this run.
+    pub(super) fn unmet(&self) -> impl Iterator<Item = (&NodeName, SocketAddr)> {
+        self.entries
+            .iter()
+            .filter(|(_, entry)| entry.sought_at.is_some() && entry.kind != EntryKind::Departed)
+            .map(|(name, entry)| (name, entry.addr))
     }
 
     /// Drops an absent member. Returns whether the roster had such a member.
@@ -132,7 +161,7 @@ impl Roster {
     }
 
     /// Contacts some members of the last run that the node has not met yet, if a search is due.
-    pub(super) fn search(&mut self, node: &mut Node, now: Instant) {
+    pub(super) fn search(&mut self, node: &mut Node, now: Instant, have_seeds_answered: bool) {
         // All nodes of a restarted cluster miss the same members, so each node of a large cluster searches more rarely.
         let factor = u32::try_from(node.live_members().div_ceil(SEARCH_WIDTH)).unwrap_or(u32::MAX);
         if now < self.searched_at + SEARCH_INTERVAL * factor {
@@ -140,7 +169,9 @@ impl Roster {
         }
         self.searched_at = now;
         let is_wanted = |entry: &RosterEntry| match entry.kind {
-            EntryKind::Node => true,
+            // The missing nodes will find the cluster through the same seeds. Further invitations would only alarm
+            // whoever has got their addresses.
+            EntryKind::Node => !have_seeds_answered,
             // Servers keep no roster of nodes, so only the name protects this search. One server leads to all others.
             EntryKind::Server => !node.members().live().any(|member| is_server(&member)),
             EntryKind::Departed => false,
@@ -163,12 +194,13 @@ impl Roster {
         }
     }
 
-    /// Joins the sender of an invitation, if this node remembers that sender and does not list it as live.
+    /// Joins the sender of an invitation, if this node remembers that sender at that address, and does not list it as live.
     pub(super) fn on_invitation(&mut self, node: &mut Node, now: Instant, invitation: &[u8]) {
         let Some((name, addr)) = decode_report(invitation) else { return };
+        // The name alone proves nothing, because another cluster or the clone of a disk may use the same names.
         let is_missed = match node.member(name.as_bytes()) {
-            Some(member) => !member.state.is_live(),
-            None => self.entries.contains_key(&name),
+            Some(member) => !member.state.is_live() && member.addr == addr,
+            None => self.entries.get(&name).is_some_and(|entry| entry.addr == addr),
         };
         if is_missed && self.accept_at <= now {
             self.accept_at = now + ACCEPT_INTERVAL;
@@ -178,6 +210,10 @@ impl Roster {
 
     fn encode(&self, now: Instant) -> Bytes {
         let mut out = vec![VERSION];
+        out.put_u64(self.seeds.as_ref().map_or(0, BTreeSet::len) as u64);
+        for seed in self.seeds.iter().flatten() {
+            out.put_bytes(seed.as_bytes());
+        }
         for (name, entry) in &self.entries {
             out.put_bytes(name.as_bytes());
             out.put_bytes(entry.addr.to_string().as_bytes());
@@ -205,11 +241,22 @@ fn neighbors(node: &Node) -> Vec<Member<'_>> {
     ring
 }
 
-fn decode(now: Instant, saved: &[u8]) -> Result<BTreeMap<NodeName, RosterEntry>, Malformed> {
-    let mut reader = Reader::new(saved);
-    if !saved.is_empty() && reader.u8("version")? != VERSION {
-        return Err(Malformed("version"));
+fn decode(now: Instant, saved: &[u8]) -> Result<Roster, Malformed> {
+    if saved.is_empty() {
+        return Ok(Roster::default());
     }
+    let mut reader = Reader::new(saved);
+    let seeds = match reader.u8("version")? {
+        VERSION_WITHOUT_SEEDS => None,
+        VERSION => {
+            let mut seeds = BTreeSet::new();
+            for _ in 0..reader.u64("number of seeds")? {
+                seeds.insert(reader.text(usize::MAX, "seed")?.to_owned());
+            }
+            Some(seeds)
+        }
+        _ => return Err(Malformed("version")),
+    };
     let mut entries = BTreeMap::new();
     while !reader.is_empty() {
         let name =
@@ -223,7 +270,7 @@ fn decode(now: Instant, saved: &[u8]) -> Result<BTreeMap<NodeName, RosterEntry>,
             RosterEntry { addr, kind, expires_at: Some(now + remaining), sought_at: Some(now) },
         );
     }
-    Ok(entries)
+    Ok(Roster { entries, seeds, ..Roster::default() })
 }
 
 #[cfg(test)]
@@ -234,6 +281,9 @@ mod tests {
 
     /// A roster with the member `b`, which expires after 1 000 s.
     const FORMAT_1: &[u8] = b"\x01\x01b\x0d10.0.0.2:7946\x00\xe8\x07";
+    /// The same roster in today's format, of a node without seeds.
+    const FORMAT_2: &[u8] = b"\x02\x00\x01b\x0d10.0.0.2:7946\x00\xe8\x07";
+    const EMPTY: &[u8] = b"\x02\x00";
 
     /// Runs a lone node for some seconds, and returns the roster that it has saved.
     fn run_alone(mut roster: Roster, seconds: u64) -> Bytes {
@@ -254,16 +304,33 @@ mod tests {
     #[test]
     fn an_absent_member_expires_by_the_running_time_of_several_starts() {
         let restart = |saved, seconds| run_alone(Roster::restore(Instant::ZERO, saved), seconds);
-        assert_eq!(restart(FORMAT_1.into(), 0), FORMAT_1);
+        assert_eq!(restart(FORMAT_1.into(), 0), FORMAT_2);
         let saved = restart(FORMAT_1.into(), 600);
-        assert_eq!(saved.len(), FORMAT_1.len());
-        assert_eq!(restart(saved, 600), [VERSION][..]);
+        assert_eq!(saved.len(), FORMAT_2.len());
+        assert_eq!(restart(saved, 600), EMPTY);
     }
 
     #[test]
     fn a_member_that_only_the_roster_has_can_be_forgotten() {
         let mut roster = Roster::restore(Instant::ZERO, FORMAT_1.into());
         assert!(!roster.forget("c") && roster.forget("b"));
-        assert_eq!(run_alone(roster, 0), [VERSION][..]);
+        assert_eq!(run_alone(roster, 0), EMPTY);
+    }
+
+    #[test]
+    fn only_wholly_different_seeds_drop_the_saved_servers() {
+        let restart = |saved: &Bytes, seeds: &[&str]| {
+            let mut roster = Roster::restore(Instant::ZERO, saved.clone());
+            roster.set_seeds(seeds.iter().map(ToString::to_string).collect());
+            let names: String = roster.unmet().map(|(name, _)| names::text(name)).collect();
+            (names, run_alone(roster, 0))
+        };
+        let with_server = [FORMAT_1, b"\x01s\x0d10.0.0.3:7946\x01\xe8\x07"].concat().into();
+        let (names, saved) = restart(&with_server, &["x", "y"]);
+        assert_eq!(names, "bs", "a roster without seeds counts as unchanged");
+        assert_eq!(restart(&saved, &["y", "z"]).0, "bs");
+        assert_eq!(restart(&saved, &[]).0, "bs");
+        let (names, saved) = restart(&saved, &["z"]);
+        assert_eq!((&*names, &*restart(&saved, &["z"]).0), ("b", "b"));
     }
 }

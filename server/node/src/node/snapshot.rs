@@ -16,6 +16,7 @@ use super::host::Host;
 use super::leader::{self, LeaderError};
 use super::metrics;
 use super::name_conflicts::NameConflicts;
+use super::roster::Roster;
 use super::startup::{Startup, silent_nodes};
 use super::status::status_view;
 use super::store_service::StoreService;
@@ -37,6 +38,7 @@ pub(crate) struct NodeSnapshot<'a> {
     /// `None` if the node has no Redis port.
     pub(super) clients: Option<&'a Clients>,
     pub(super) startup: &'a Startup,
+    pub(super) roster: &'a Roster,
     pub(super) name_conflicts: &'a NameConflicts,
     pub(super) is_leaving: bool,
     /// The cell to which this node forwards requests.
@@ -134,7 +136,7 @@ impl NodeSnapshot<'_> {
         evidence.excluded = self.exclusions();
         evidence.warnings = self.warnings();
         evidence.changes = self.changes.since(0);
-        evidence.add_metrics(&metrics::collect(self.node, self.store_service, None).0);
+        evidence.add_metrics(&metrics::collect(self.node, self.store_service, self.roster, None).0);
         evidence
     }
 

@@ -163,7 +163,12 @@ pub(super) async fn metrics(
     State(state): State<HttpState>,
 ) -> Result<impl IntoResponse, HttpError> {
     let mut metrics = read_node(&state.handle, |snapshot| {
-        let mut metrics = metrics::collect(snapshot.node, snapshot.store_service, snapshot.clients);
+        let mut metrics = metrics::collect(
+            snapshot.node,
+            snapshot.store_service,
+            snapshot.roster,
+            snapshot.clients,
+        );
         let help = "Datagrams dropped for hosts that do not answer ARP, or at a full socket.";
         metrics.add("packets_shed_total", help, snapshot.runtime_stats.datagrams_shed);
         let help = "Datagrams that the system refused to send; the log has the reason.";

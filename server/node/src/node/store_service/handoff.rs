@@ -66,6 +66,16 @@ impl StoreService {
         self.is_disk_discarded = true;
     }
 
+    /// Erases the saved members of a decommissioned node. If its folder starts in another cluster, the node would
+    /// otherwise join both.
+    pub(crate) fn forget_members_if_decommissioned(&mut self) {
+        if self.is_disk_discarded
+            && let Some(disk) = &mut self.disk
+        {
+            disk.forget_members();
+        }
+    }
+
     /// Starts asking the members which writes they have, until [`finish_handoff`](Self::finish_handoff).
     pub(crate) fn start_handoff(&mut self, now: Instant) {
         self.driver.start_handoff(&mut self.replica, now);
