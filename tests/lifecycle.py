@@ -90,6 +90,26 @@ def stranger_with_saved_name(context: Context) -> None:
     expect(b.get("/members").json()["live"] == 1, "the clusters have merged")
 
 
+def decommissioned_node_moves(context: Context) -> None:
+    """A restarted node names its unmet members, and a decommissioned node brings no member into its next cluster."""
+    a = context.node("a")
+    gone = context.node("gone", join=[a])
+    mover = context.node("mover", join=[a], data_dir=context.folder / "mover")
+    mover.wait_ready()
+    wait_until(lambda: mover.get("/members").json()["live"] == 3, "the mover knows all members")
+    mover.stop()
+    gone.stop()
+    mover.start()
+    mover.wait_ready()
+    expect("remembers gone from" in mover.cli("doctor").text, "doctor does not name the unmet member")
+    expect(mover.cli("leave", "--decommission").ok and mover.wait() == 0, "the decommission has failed")
+    mover.join = [context.node("other")]
+    mover.start()
+    mover.wait_ready()
+    expect(mover.get("/members").json()["live"] == 2, "the clusters have merged")
+    expect("remembers" not in mover.cli("doctor").text, "the node has kept its roster")
+
+
 def time_limit(context: Context) -> None:
     """A leave ends at its limit although keys and messages still wait, and reports what it gave up."""
     a, b = start_pair(context, "--leave-timeout", "1s", *NO_DEATHS)
@@ -191,6 +211,7 @@ if __name__ == "__main__":
         late_successor,
         stranger_at_old_address,
         stranger_with_saved_name,
+        decommissioned_node_moves,
         time_limit,
         former_seed,
         named_server_fails_early,

@@ -158,6 +158,12 @@ step_secured_clients() {
     check tests/services/secured.py "$KV"
 }
 
+# Hosts with several networks choose addresses and names that work.
+step_addresses() {
+    needs_program
+    check tests/addresses.py "$KV"
+}
+
 # Nodes work behind NAT, with two addresses, and with a new address.
 step_nat() {
     needs_program

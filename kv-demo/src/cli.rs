@@ -9,6 +9,7 @@ mod client;
 mod completion;
 mod dns;
 mod environment;
+mod gossip_addr;
 mod help;
 mod import;
 mod kv;

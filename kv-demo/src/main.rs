@@ -1,6 +1,7 @@
 //! The `kv-demo` binary: reads the command line, calls the library, prints errors in one line.
 
 mod cli;
+mod default_name;
 mod log;
 mod run;
 mod screen;
@@ -8,6 +9,7 @@ mod screen;
 use std::error::Error;
 use std::io::{self, Write as _};
 use std::process::{ExitCode, ExitStatus};
+use std::sync::Once;
 
 use kv_admin::doctor;
 use kv_admin::members::{self, NodeClient};
@@ -21,6 +23,7 @@ use kv_node::node;
 use rumormill_host::tls::{TlsFiles, expiry};
 
 use cli::{Cli, Command, DoctorArgs, MembersArgs, RttArgs, SetupError, variable_warnings};
+use default_name::NameSettings;
 
 /// Each write allocates and frees memory, for which mimalloc is faster than glibc, and much faster than musl.
 #[global_allocator]
@@ -137,7 +140,10 @@ fn run_node(args: cli::NodeArgs) -> Result<Option<node::Ending>, Box<dyn Error>>
     let trace = args.trace.clone();
     let (mut extra, access) = (args.extra_settings(), args.access());
     let (http_tls, cell_tls) = args.tls();
-    let setup = args.setup()?;
+    if args.may_wait() {
+        start_log(&extra.server);
+    }
+    let mut setup = args.setup()?;
     extra.http_tls = http_tls.open()?;
     extra.cell_tls = cell_tls.open(&http_tls)?;
     if is_check {
@@ -152,6 +158,11 @@ fn run_node(args: cli::NodeArgs) -> Result<Option<node::Ending>, Box<dyn Error>>
     let observer = None;
     start_log(&extra.server);
     extra.access = access.open(extra.server.log_format)?;
+    if setup.name.is_none() {
+        let node::NodeSetup { bind, advertise, ref seeds, ref resolver, .. } = setup;
+        let data_dir = storage.data_dir.as_deref();
+        setup.name = NameSettings { bind, advertise, seeds, resolver, data_dir }.choose_name()?;
+    }
     let ended = node::run_to_end(&setup, &storage, &extra, observer);
     extra.access.flush();
     Ok(Some(ended?))
@@ -166,19 +177,25 @@ fn print_check(text: &str) -> Outcome {
     Ok(io::stdout().lock().write_all(text.as_bytes())?)
 }
 
-/// Starts the log of a server.
+/// Starts the log of a server, unless it has started early to report a wait for the network.
 fn start_log(options: &ServerOptions) {
-    log::init(options.log, LogLevel::Info, options.log_format);
-    log::stop_with_reader();
-    expiry::log_warnings();
-    variable_warnings().iter().for_each(|warning| tracing::warn!("{}", escape(warning)));
+    static STARTED: Once = Once::new();
+    STARTED.call_once(|| {
+        log::init(options.log, LogLevel::Info, options.log_format);
+        log::stop_with_reader();
+        expiry::log_warnings();
+        variable_warnings().iter().for_each(|warning| tracing::warn!("{}", escape(warning)));
+    });
 }
 
 fn run_cell(args: &cli::CellArgs) -> Outcome {
     if let Some(why) = args.wrong_port() {
         return Err(why.into());
     }
-    let Some((setup, mut extra)) = args.setup()? else {
+    if args.may_wait() {
+        start_log(args.options());
+    }
+    let Some((mut setup, mut extra)) = args.setup()? else {
         return args.operate(&mut Renaming(io::stdout().lock()));
     };
     if args.check {
@@ -190,6 +207,11 @@ fn run_cell(args: &cli::CellArgs) -> Outcome {
     disable_huge_pages();
     extra.http_tls = args.tls().open()?;
     extra.access = args.access().open(extra.server.log_format)?;
+    if setup.name.is_none() {
+        let kv_cell::serve::CellSetup { bind, advertise, ref seeds, ref resolver, .. } = setup;
+        let data_dir = Some(&*setup.data_dir);
+        setup.name = NameSettings { bind, advertise, seeds, resolver, data_dir }.choose_name()?;
+    }
     let ended = kv_cell::serve::run_with(&setup, &extra);
     extra.access.flush();
     Ok(ended?)

@@ -170,6 +170,12 @@ impl Ctl<'_> {
         self.0.set_delay(key, to, delay);
     }
 
+    /// Replaces the peers that the application has saved. A guessed address does not leave their network for a joiner.
+    #[doc(hidden)]
+    pub fn set_saved_peers(&mut self, key: NodeKey, saved: Vec<SocketAddr>) {
+        self.0.get_mut(key).guess.saved_peers = saved;
+    }
+
     /// Address to which the node's sockets are bound.
     ///
     /// # Panics

@@ -1,5 +1,6 @@
 //! The builder with which a program chooses the settings of a member.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use rumormill::{
@@ -7,8 +8,10 @@ use rumormill::{
 };
 
 use crate::error::StartError;
+use crate::host_network::NETWORK_TIMEOUT;
 use crate::options::NodeOptions;
 use crate::resolve::resolve_one;
+use crate::selector::{AddressSelector, HostNames};
 
 /// Builder of a member's settings; see [`NodeOptions::builder`].
 ///
@@ -29,7 +32,8 @@ pub struct NodeOptionsBuilder {
 impl NodeOptions {
     /// Starts from the settings of [`quick`](Self::quick), which suit a local network and repair lost broadcasts.
     ///
-    /// `name` must be unique in the cluster. `bind` is the address to listen on, in the form `HOST:PORT`.
+    /// `name` must be unique in the cluster. `bind` is the address to listen on, in the form `HOST:PORT`. On Unix, an
+    /// interface or a subnet can stand for the host, as in `eth1:7946` or `192.168.56.0/24:7946`.
     ///
     /// ```
     /// # use rumormill_mio::NodeOptions;
@@ -77,6 +81,10 @@ impl NodeOptionsBuilder {
 
     /// Sets the `HOST:PORT` at which the others reach this member, if that is not the bound address, as behind NAT.
     /// Port 0 stands for the bound port.
+    ///
+    /// On Unix, you can also give an interface or a subnet, such as `eth1` or `192.168.56.0/24`, so that one setting
+    /// serves all hosts. The port is optional after an interface, a subnet or a host name. A subnet must match a single
+    /// interface. A host name other than `localhost` needs an address besides loopback, unless the member binds loopback.
     pub fn advertise(mut self, addr: &str) -> Self {
         self.advertise = Some(addr.to_owned());
         self
@@ -177,7 +185,9 @@ impl NodeOptionsBuilder {
         self
     }
 
-    /// Checks the settings, and looks up the host names in the addresses, which blocks the thread.
+    /// Checks the settings, and resolves the interfaces, subnets and host names in the addresses.
+    ///
+    /// This blocks the thread. If an address is missing, the method waits up to 10 s for the network to come up.
     ///
     /// # Errors
     ///
@@ -191,8 +201,26 @@ impl NodeOptionsBuilder {
             return Err(StartError::EmptyKeyring);
         }
         let params = Params::try_from(self.config)?.with(self.extra)?;
-        let mut options = NodeOptions::new(self.name?, resolve_one(&self.bind)?, params);
-        options.advertise = self.advertise.as_deref().map(resolve_one).transpose()?;
+        let mut options = NodeOptions::new(self.name?, resolve_bind(&self.bind)?, params);
+        options.advertise =
+            self.advertise.map(|text| resolve_advertise(&text, options.bind)).transpose()?;
         Ok(options)
+    }
+}
+
+fn resolve_bind(text: &str) -> Result<SocketAddr, StartError> {
+    match AddressSelector::parse(text, HostNames::Any) {
+        Some(selector) if selector.port().is_some() => selector.resolve(0, false, NETWORK_TIMEOUT),
+        _ => resolve_one(text),
+    }
+}
+
+fn resolve_advertise(text: &str, bind: SocketAddr) -> Result<SocketAddr, StartError> {
+    // A member that listens on loopback is meant for this host alone.
+    let host_names = if bind.ip().is_loopback() { HostNames::Any } else { HostNames::Reachable };
+    let has_only_v6 = bind.is_ipv6() && !bind.ip().is_unspecified();
+    match AddressSelector::parse(text, host_names) {
+        Some(selector) => selector.resolve(0, has_only_v6, NETWORK_TIMEOUT),
+        None => resolve_one(text),
     }
 }

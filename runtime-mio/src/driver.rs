@@ -341,6 +341,21 @@ impl<A: App> Runtime<A> {
         self.nodes.set_delay(key, to, delay);
     }
 
+    /// Lets the guessed address of a new node follow the route to its seeds, or else to the peers of its last run.
+    #[doc(hidden)]
+    pub fn expect_peers(
+        &mut self,
+        key: NodeKey,
+        seeds: impl Iterator<Item = std::net::IpAddr>,
+        saved: Vec<SocketAddr>,
+    ) {
+        let node_io = self.nodes.get_mut(key);
+        node_io.guess.saved_peers = saved;
+        if let Some(addr) = node_io.guess.initial_addr(node_io.node(), seeds) {
+            self.call(key, |node, now| node.set_addr(now, addr));
+        }
+    }
+
     /// Address to which the node's sockets are bound.
     ///
     /// # Panics

@@ -111,6 +111,15 @@ pub enum StartError {
     /// The builder was given a keyring without a key.
     #[error("the keyring is empty: install a key, or omit `keyring` to run without encryption")]
     EmptyKeyring,
+    /// An interface, a subnet or a host name does not stand for one usable address.
+    #[error("{address:?} {reason}")]
+    #[non_exhaustive]
+    NoMatchingAddress {
+        /// The setting as it was given.
+        address: String,
+        /// The fault and its fix, followed by the addresses of this host.
+        reason: String,
+    },
 }
 
 rumormill::debug_as_message!(StartError);

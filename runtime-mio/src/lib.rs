@@ -99,7 +99,9 @@ mod common;
 mod delay;
 mod driver;
 mod error;
+mod guess;
 mod handle;
+mod host_network;
 mod loop_status;
 mod names;
 #[cfg(target_os = "linux")]
@@ -112,6 +114,7 @@ mod options;
 mod poller;
 mod receive_queue;
 mod resolve;
+mod selector;
 mod send_guard;
 mod send_queue;
 mod socket;
@@ -125,7 +128,9 @@ pub use clock::{Clock, entropy, wall_clock};
 pub use common::RuntimeStats;
 pub use driver::Runtime;
 pub use error::StartError;
+pub use guess::address_by;
 pub use handle::{COMMANDS_MAX, Handle, HandleError, Stopped};
+pub use host_network::everywhere;
 pub use mio;
 pub use options::{ExtraOptions, NodeOptions};
 pub use poller::NodeKey;
@@ -134,13 +139,19 @@ pub use rumormill;
 // For the other runtime, the programs and the DNS server of this project.
 #[doc(hidden)]
 pub use self::{
+    guess::AddressGuess,
+    host_network::{
+        NETWORK_TIMEOUT, PeerRoute, has_one_network, is_local_ip, own_address, receives,
+        route_to_peers, wait_for_network,
+    },
     names::{Addresses, HostName, LookupJob, SeedChanges, SeedNames, spawn_lookup},
     offload::{ReceivedRun, enable_receive_offload, receive_run},
     receive_queue::{RECEIVE_BATCH_MAX, ReceiveQueue, has_room_for_input},
+    selector::{AddressSelector, HostNames},
     send_guard::{RETRY_AFTER, SendGuard, SendOutcome},
     send_queue::SendQueue,
 };
-pub use socket::{address_by, canonical, everywhere, for_family};
+pub use socket::{canonical, for_family};
 
 /// Compiles the README.
 #[cfg(doctest)]

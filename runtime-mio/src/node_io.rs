@@ -17,6 +17,7 @@ use self::streams::AcceptPause;
 use crate::common::Common;
 use crate::delay::DelayQueue;
 use crate::error::StartError;
+use crate::guess::AddressGuess;
 use crate::offload::enable_receive_offload;
 use crate::poller::{NodeKey, Target};
 use crate::receive_queue::{RECEIVE_BATCH_MAX, has_room_for_input};
@@ -33,8 +34,7 @@ pub(crate) struct NodeIo<S = UdpSocket> {
     /// Whether the poll reports space in the UDP send buffer; see `update_write_interest`.
     has_write_interest: bool,
     delayed: DelayQueue,
-    /// Whether the advertised address was guessed. If so, the local address of an outgoing connection may replace it.
-    is_addr_guessed: bool,
+    pub(crate) guess: AddressGuess,
     listener: TcpListener,
     /// Whether connections may be waiting. Readiness is edge-triggered; see `UdpPort`.
     is_acceptable: bool,
@@ -58,7 +58,8 @@ impl NodeIo {
         bound: crate::Bound,
         common: &mut Common,
     ) -> Result<Self, StartError> {
-        let crate::Bound { local, is_addr_guessed, udp_offload, .. } = bound;
+        let crate::Bound { local, udp_offload, .. } = bound;
+        let guess = AddressGuess::new(&bound);
         common.stats.receive_buffer_bytes = bound.receive_buffer_bytes();
         let (node, udp, listener) = bound.into_node(common.clock.now());
         let (mut udp, mut listener) = (UdpSocket::from_std(udp), TcpListener::from_std(listener));
@@ -71,7 +72,7 @@ impl NodeIo {
             .and_then(|_| poller.add(&mut listener, Target::Listener(key), Interest::READABLE))
             .map_err(StartError::system("watch a socket"))?;
         let udp = UdpPort::new(udp, local, udp_offload);
-        Ok(Self { is_addr_guessed, ..Self::new(key, node, udp, listener) })
+        Ok(Self { guess, ..Self::new(key, node, udp, listener) })
     }
 
     /// Removes all sockets of the node from the poll, and closes them.
@@ -118,7 +119,7 @@ impl<S: DatagramSocket> NodeIo<S> {
             udp,
             has_write_interest: false,
             delayed: DelayQueue::default(),
-            is_addr_guessed: false,
+            guess: AddressGuess::default(),
             listener,
             is_acceptable: false,
             accept_pause: None,
@@ -294,8 +295,7 @@ impl<S: DatagramSocket> NodeIo<S> {
             None => return false,
             Some(ReceiveOutcome::Error) => common.stats.receive_errors += 1,
             Some(ReceiveOutcome::Datagram { packet, from }) => {
-                // The node counts invalid packets itself, so the error can be ignored.
-                let _ = self.node.handle_packet(common.clock.now(), from, packet);
+                self.guess.handle_packet(&mut self.node, common.clock.now(), from, packet);
                 self.on_called();
             }
         }

@@ -100,7 +100,7 @@ impl Nodes {
         &self.all[self.index_of(key)]
     }
 
-    fn get_mut(&mut self, key: NodeKey) -> &mut NodeIo {
+    pub(crate) fn get_mut(&mut self, key: NodeKey) -> &mut NodeIo {
         let index = self.index_of(key);
         &mut self.all[index]
     }

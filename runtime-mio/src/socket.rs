@@ -1,12 +1,12 @@
 //! Binds a node's sockets, UDP and TCP on one port, and chooses the address to advertise.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 
-use rumormill::Node;
 use socket2::{Domain, Protocol, Socket, Type};
 
 use crate::error::StartError;
+use crate::host_network::{is_link_local, own_address};
 
 /// Requested UDP receive buffer in bytes, which holds the bursts that arrive while the process is busy. Linux silently
 /// limits the size to `net.core.rmem_max`. Other systems refuse a size that is too large, and we then halve it.
@@ -119,7 +119,7 @@ pub(crate) fn advertise(
             None => StartError::NoAdvertiseAddress,
         };
         addr.set_ip(own_address(addr.ip()).ok_or_else(none)?);
-        tracing::info!(%addr, "advertising an address of this host; a better one may replace it when a seed answers");
+        tracing::info!(%addr, "advertising an address of this host; a better one may replace it when the first peer appears");
         return Ok(AdvertisedAddr::Guessed(addr));
     }
     if is_link_local(addr.ip()) {
@@ -134,96 +134,6 @@ pub(crate) fn advertise(
 /// Returns whether an address is `0.0.0.0`, `[::]` or `[::ffff:0.0.0.0]`.
 pub(crate) const fn is_unspecified(addr: SocketAddr) -> bool {
     addr.ip().to_canonical().is_unspecified()
-}
-
-/// Returns the wildcard address with which to listen on all interfaces.
-///
-/// The result is `[::]`, which also accepts IPv4, if this host has only IPv6, or has IPv6 and `wants_v6` is set.
-/// Otherwise it is `0.0.0.0`. Set `wants_v6` if any peer has an IPv6 address.
-#[must_use]
-pub fn everywhere(wants_v6: bool) -> IpAddr {
-    let (v4, v6) = (Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into());
-    let is_v6 = match wants_v6 {
-        true => is_local_ip(v6),
-        false => own_address(v4).is_none() && own_address(v6).is_some(),
-    };
-    if is_v6 { v6 } else { v4 }
-}
-
-/// Finds an address of this host that other hosts may be able to reach, in a family that a socket on `bound` receives.
-fn own_address(bound: IpAddr) -> Option<IpAddr> {
-    route_source(bound).or_else(|| first_reachable(bound))
-}
-
-/// Returns whether an address is link-local. Such an address cannot be advertised, because it is valid only together
-/// with an interface, and interfaces differ from host to host.
-const fn is_link_local(ip: IpAddr) -> bool {
-    matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local())
-}
-
-/// Returns whether other hosts may reach an address of this host.
-const fn is_reachable(ip: IpAddr) -> bool {
-    !ip.is_loopback() && !ip.is_unspecified() && !is_link_local(ip)
-}
-
-/// Returns a better address for a node whose advertised address was guessed, or `None` if the current one is fine.
-///
-/// `source` is the local address of an outgoing connection. A node that is still alone switches to that address,
-/// because it leads to the node's seed. A node with other live members switches only if this host has lost the current
-/// address.
-#[must_use]
-pub fn address_by(source: SocketAddr, node: &Node) -> Option<SocketAddr> {
-    let (source, own) = (canonical(source).ip(), node.local().addr);
-    let is_fine = node.live_members() > 1 && is_local_ip(own.ip());
-    if is_fine || source == own.ip() || !is_reachable(source) {
-        return None;
-    }
-    let addr = SocketAddr::new(source, own.port());
-    tracing::info!(%addr, instead_of = %own, "advertising the address from which this host reaches other members");
-    Some(addr)
-}
-
-/// Returns whether an address belongs to this host, by trying to bind it.
-fn is_local_ip(ip: IpAddr) -> bool {
-    UdpSocket::bind((ip, 0)).is_ok()
-}
-
-/// Source address that the system would use towards other hosts. Connecting a UDP socket reads the routing table and
-/// sends nothing; the destinations are reserved for documentation.
-fn route_source(bound: IpAddr) -> Option<IpAddr> {
-    let v4 = || source_towards(Ipv4Addr::UNSPECIFIED.into(), Ipv4Addr::new(192, 0, 2, 1).into());
-    let v6 = || {
-        let documentation = Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1);
-        source_towards(Ipv6Addr::UNSPECIFIED.into(), documentation.into())
-    };
-    if bound.is_ipv4() { v4() } else { v6().or_else(v4) }
-}
-
-/// The first address of any interface that others may reach; IPv4 before IPv6.
-#[cfg(unix)]
-fn first_reachable(bound: IpAddr) -> Option<IpAddr> {
-    use nix::net::if_::InterfaceFlags;
-    let up = nix::ifaddrs::getifaddrs().ok()?;
-    let up = up.filter(|interface| interface.flags.contains(InterfaceFlags::IFF_UP));
-    let addresses = up.filter_map(|interface| {
-        let address = interface.address?;
-        let v4 = address.as_sockaddr_in().map(|v4| IpAddr::V4(v4.ip()));
-        v4.or_else(|| address.as_sockaddr_in6().map(|v6| IpAddr::V6(v6.ip())))
-    });
-    let usable = addresses.filter(|ip| is_reachable(*ip) && (ip.is_ipv4() || bound.is_ipv6()));
-    usable.min_by_key(IpAddr::is_ipv6)
-}
-
-#[cfg(not(unix))]
-const fn first_reachable(_: IpAddr) -> Option<IpAddr> {
-    None
-}
-
-fn source_towards(from: IpAddr, to: IpAddr) -> Option<IpAddr> {
-    let socket = UdpSocket::bind((from, 0)).ok()?;
-    socket.connect((to, 9)).ok()?;
-    let source = socket.local_addr().ok()?.ip();
-    is_reachable(source).then_some(source)
 }
 
 /// Converts a destination for a socket bound to `local`: an IPv6 socket needs IPv4 addresses in mapped form.
@@ -244,6 +154,7 @@ pub fn canonical(from: SocketAddr) -> SocketAddr {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::host_network::is_reachable;
 
     fn addr(text: &str) -> SocketAddr {
         text.parse().unwrap()
@@ -298,14 +209,6 @@ mod tests {
             );
             assert_eq!(found.addr().port(), 4_000);
         }
-    }
-
-    #[test]
-    fn all_interfaces_include_ipv6_when_a_peer_needs_it() {
-        let has_v6 = UdpSocket::bind("[::]:0").is_ok();
-        assert_eq!(everywhere(true).is_ipv6(), has_v6);
-        let has_v4 = own_address(Ipv4Addr::UNSPECIFIED.into()).is_some();
-        assert!(!has_v4 || everywhere(false).is_ipv4());
     }
 
     #[test]

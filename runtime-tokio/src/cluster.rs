@@ -67,7 +67,8 @@ impl Cluster {
             return world.start_member(options).await;
         }
         let bound = options.bind_with(extra)?;
-        let rumormill_mio::Bound { local, is_addr_guessed, udp_offload, .. } = bound;
+        let rumormill_mio::Bound { local, udp_offload, .. } = bound;
+        let guess = rumormill_mio::AddressGuess::new(&bound);
         let receive_buffer_bytes = bound.receive_buffer_bytes();
         let (node, udp, tcp) = bound.into_node(Instant::ZERO);
         let system = |source| StartError::System { what: "watch a socket", source };
@@ -76,8 +77,9 @@ impl Cluster {
         if udp_offload {
             rumormill_mio::enable_receive_offload(&socket);
         }
-        let port = Port::Udp { socket, local, is_addr_guessed, udp_offload };
+        let port = Port::Udp { socket, local, udp_offload };
         Ok(Self::spawn(node, local, port, |shared| {
+            shared.lock().guess = guess;
             shared.receive_buffer_bytes.store(receive_buffer_bytes, Ordering::Relaxed);
             Box::pin(async move { streams::accept(&shared, &tcp).await })
         }))

@@ -305,9 +305,8 @@ impl DriverLoop<'_> {
         for _ in 0..RECEIVE_BATCH_MAX {
             match self.incoming.pop(|buffer| port.try_receive(buffer)) {
                 Ok((from, packet)) => {
-                    let mut state = shared.lock();
-                    // The node counts invalid packets itself, so the error can be ignored.
-                    let _ = state.node.handle_packet(shared.now(), from, packet);
+                    let state = &mut *shared.lock();
+                    state.guess.handle_packet(&mut state.node, shared.now(), from, packet);
                     self.unyielded_work += 1;
                     if !has_room_for_input(&state.node) {
                         return;

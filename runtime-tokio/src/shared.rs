@@ -13,7 +13,7 @@ use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use rumormill::{Instant, Node, StreamId, TrafficClass};
-use rumormill_mio::{LookupJob, SendOutcome};
+use rumormill_mio::{AddressGuess, LookupJob, SendOutcome};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant as Clock;
 
@@ -55,6 +55,7 @@ pub(crate) struct Shared {
 #[derive(Debug)]
 pub(crate) struct State {
     pub(crate) node: Node,
+    pub(crate) guess: AddressGuess,
     /// Senders of the chunks to be written to each stream. Dropping one closes the stream.
     pub(crate) streams: BTreeMap<StreamId, mpsc::Sender<Vec<u8>>>,
     pub(crate) listeners: EventQueues,
@@ -92,6 +93,7 @@ impl Shared {
         let state = State {
             requests: Exchange::new(&node),
             node,
+            guess: AddressGuess::default(),
             streams: BTreeMap::new(),
             listeners: EventQueues::default(),
             receipts: Receipts::default(),

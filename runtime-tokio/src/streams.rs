@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rumormill::{StreamId, StreamInput};
-use rumormill_mio::{address_by, canonical};
+use rumormill_mio::canonical;
 use tokio::io::{
     AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf, split,
 };
@@ -49,9 +49,7 @@ impl Shared {
             if matches!(input, StreamInput::Failed) {
                 state.streams.remove(&stream);
             }
-            // Errors can be ignored. Either the node has already closed the stream, or the bytes were malformed, in
-            // which case the node counts them and closes the stream itself.
-            let _ = state.node.handle_stream(now, stream, input);
+            state.guess.handle_stream(&mut state.node, now, stream, input);
         });
     }
 }
@@ -122,16 +120,6 @@ pub(crate) async fn dial<S: Stream>(
             shared.handle_stream_input(stream, StreamInput::Failed);
         }
     }
-}
-
-/// Corrects the advertised address, if it was only guessed at the start. `source` is the local address of an outgoing
-/// connection, which shows through which interface this host reaches other members.
-pub(crate) fn correct_guessed_addr(shared: &Shared, source: SocketAddr) {
-    shared.call(|state, now| {
-        if let Some(addr) = address_by(source, &state.node) {
-            state.node.set_addr(now, addr);
-        }
-    });
 }
 
 /// Reads and writes a stream until the node closes it.

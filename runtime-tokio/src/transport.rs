@@ -51,14 +51,7 @@ pub trait Transport: Send + Sync + 'static {
 
 /// The transport as the member's task uses it: either UDP and TCP, or a custom transport.
 pub(crate) enum Port {
-    Udp {
-        socket: UdpSocket,
-        local: SocketAddr,
-        /// Whether the advertised address was guessed. If so, the local address of an outgoing connection may replace
-        /// it.
-        is_addr_guessed: bool,
-        udp_offload: bool,
-    },
+    Udp { socket: UdpSocket, local: SocketAddr, udp_offload: bool },
     Other(Box<dyn TransportSender>),
 }
 
@@ -209,13 +202,15 @@ impl Port {
     ) {
         let shared = Arc::clone(shared);
         match self {
-            Self::Udp { local, is_addr_guessed, .. } => {
-                let (to, is_addr_guessed) = (for_family(to, *local), *is_addr_guessed);
+            Self::Udp { local, .. } => {
+                let to = for_family(to, *local);
                 tokio::spawn(async move {
                     let on_open = |tcp: &TcpStream| {
                         streams::disable_nagle(tcp);
-                        if is_addr_guessed && let Ok(source) = tcp.local_addr() {
-                            streams::correct_guessed_addr(&shared, source);
+                        if let Ok(source) = tcp.local_addr() {
+                            shared.call(|state, now| {
+                                state.guess.on_connected(&mut state.node, now, source);
+                            });
                         }
                     };
                     streams::dial(&shared, stream, chunks, TcpStream::connect(to), on_open).await;

@@ -89,6 +89,11 @@ impl Healer {
         self.seeds.push(addr);
     }
 
+    /// Iterates over the addresses of the seeds and of the lost peers.
+    pub(super) fn addrs(&self) -> impl Iterator<Item = SocketAddr> {
+        self.seeds.iter().copied().chain(self.lost.iter().map(|lost| lost.addr))
+    }
+
     /// Stops searching altogether.
     pub(crate) fn clear(&mut self) {
         *self = Self::default();

@@ -3,6 +3,7 @@
 use core::net::SocketAddr;
 
 use super::Node;
+use super::stream_inputs::AddrCorrection;
 use crate::identity::StreamId;
 use crate::output::Output;
 use crate::streams::StreamInput;
@@ -58,8 +59,28 @@ impl Node {
         stream: StreamId,
         input: StreamInput<'_>,
     ) -> Result<(), StreamError> {
+        self.handle_stream_with(now, stream, input, &|_, _, _| None)
+    }
+
+    /// Like [`handle_stream`](Self::handle_stream), for a runtime that has only guessed this node's address.
+    ///
+    /// If the node is alone and a peer starts a push/pull, `correct_addr` gets the source of the stream and the peer's
+    /// advertised address. The node advertises the returned address already in its answer. A later
+    /// [`set_addr`](Self::set_addr) would take effect only after the peer has found the wrong address dead.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`handle_stream`](Self::handle_stream).
+    #[doc(hidden)]
+    pub fn handle_stream_with(
+        &mut self,
+        now: Instant,
+        stream: StreamId,
+        input: StreamInput<'_>,
+        correct_addr: AddrCorrection<'_>,
+    ) -> Result<(), StreamError> {
         self.enter(now);
-        self.on_stream(stream, input)
+        self.on_stream(stream, input, correct_addr)
     }
 
     /// Runs the timers that are due. Call this at the deadline from [`Output::Timer`]. Additional calls do no harm.

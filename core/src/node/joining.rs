@@ -72,6 +72,12 @@ impl Node {
         self.membership.seek_member(&mut self.cx, &mut self.streams, name, addr);
     }
 
+    /// Iterates over the addresses at which this node knows or expects a peer. An address may appear several times.
+    #[doc(hidden)]
+    pub fn remembered_addrs(&self) -> impl Iterator<Item = SocketAddr> {
+        self.membership.remembered_addrs()
+    }
+
     /// Returns whether the members have had this node's name at another address, and none is known to have accepted the
     /// new address. Members cannot send messages to this node until they accept it.
     #[doc(hidden)]

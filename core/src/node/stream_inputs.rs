@@ -13,11 +13,16 @@ use crate::wire::session::Hello;
 use crate::wire::stream::{StreamError, StreamMessage};
 use crate::wire::user::UserMessage;
 
+/// The runtime's choice of this node's address, given the source and the advertised address of the first peer.
+pub(super) type AddrCorrection<'a> =
+    &'a dyn Fn(&Node, SocketAddr, SocketAddr) -> Option<SocketAddr>;
+
 impl Node {
     pub(super) fn on_stream(
         &mut self,
         id: StreamId,
         input: StreamInput<'_>,
+        correct_addr: AddrCorrection<'_>,
     ) -> Result<(), StreamError> {
         if self.streams.is_duplex(id) {
             let Self { cx, membership, streams, direct, .. } = self;
@@ -39,7 +44,7 @@ impl Node {
                 );
                 return Ok(());
             }
-            StreamOutcome::MessageComplete => return self.on_message_complete(id),
+            StreamOutcome::MessageComplete => return self.on_message_complete(id, correct_addr),
             StreamOutcome::Broken(failed) => (failed, Ok(())),
             StreamOutcome::Refused(error, failed) => (failed, Err(error)),
         };
@@ -49,11 +54,20 @@ impl Node {
         result
     }
 
-    fn on_message_complete(&mut self, id: StreamId) -> Result<(), StreamError> {
+    fn on_message_complete(
+        &mut self,
+        id: StreamId,
+        correct_addr: AddrCorrection<'_>,
+    ) -> Result<(), StreamError> {
         let Some((peer, role, inbox)) = self.streams.take_message(id) else { return Ok(()) };
         let Some(message) = inbox.message() else { return Ok(()) };
         if role != Role::Serve {
             self.membership.on_stream_answered(&mut self.cx, peer);
+        } else if let StreamMessage::PushPull(list) = &message
+            && let Some(advertised) = self.membership.find_first_peer(&self.cx, peer, list)
+            && let Some(addr) = correct_addr(self, peer, advertised)
+        {
+            self.membership.set_addr(&mut self.cx, addr);
         }
         let held = match role {
             Role::Serve => self.serve(id, peer, message)?,

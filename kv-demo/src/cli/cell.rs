@@ -252,6 +252,8 @@ pub(super) fn client(addrs: &[SeedAddr]) -> Client {
 /// Error for flags that do not describe a server: one line that names the fix.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CellFlagsError {
+    #[error(transparent)]
+    Address(#[from] super::gossip_addr::GossipAddrError),
     #[error(
         "a server needs a directory for its data: set --data-dir, or data_dir in the file; `kv-demo cell -h` shows an example"
     )]
@@ -321,6 +323,16 @@ impl CellArgs {
         self.command.is_none()
     }
 
+    /// Returns whether [`setup`](Self::setup) may wait for the network.
+    pub(crate) fn may_wait(&self) -> bool {
+        !self.check && (self.server.needs_lookup() || self.wan.needs_lookup())
+    }
+
+    /// Returns the settings that nodes have too.
+    pub(crate) const fn options(&self) -> &kv_config::server_options::ServerOptions {
+        &self.server.options
+    }
+
     /// Explains why a command fails, if servers of another kind answer at the given addresses.
     pub(crate) fn wrong_port(&self) -> Option<String> {
         match self.command.as_ref()? {
@@ -359,14 +371,11 @@ impl CellArgs {
             wire,
             ..Settings::new(self.profile, Mode::Matching, self.overrides())
         };
+        let (bind, advertise) = self.server.addresses(file.map(|file| file.bind), !self.check)?;
         let setup = CellSetup {
             name: self.name.clone(),
-            bind: self
-                .server
-                .bind
-                .or(file.map(|file| file.bind))
-                .unwrap_or_else(|| kv_config::everywhere(&self.server.seeds())),
-            advertise: self.server.advertise,
+            bind,
+            advertise,
             peers: self.peers,
             http: self.http.or(file.map(|file| file.http)).unwrap_or(HTTP_DEFAULT),
             http_token: self.server.http_token(),
@@ -379,7 +388,7 @@ impl CellArgs {
                 (seeds, _) => seeds,
             },
             datacenter: self.wan.datacenter.clone(),
-            wan: self.wan.setup(),
+            wan: self.wan.setup(!self.check)?,
             resolver: Resolver::new(self.server.dns_server),
             settings,
             hints,

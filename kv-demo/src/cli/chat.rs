@@ -20,6 +20,7 @@ use rumormill_group::multicast::total::Way;
 use rumormill_group::seat::GROUP_LEN_MAX;
 use rumormill_sim::Ratio;
 
+use super::gossip_addr::{AddrLookup, GossipAddr, GossipAddrError};
 use super::values::{self, Listed, unlisted};
 
 #[derive(Debug, Args)]
@@ -40,10 +41,10 @@ pub(crate) struct ChatArgs {
     /// Name of this member [default: its address, and with --cell its number]
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     name: Option<String>,
-    /// Address to listen on, UDP and TCP; without PORT, any free port. To let other hosts join the first
+    /// Address, interface or subnet to listen on, UDP and TCP; without PORT, any free port. To let other hosts join the first
     /// member, give 0.0.0.0 [default: 127.0.0.1, and 0.0.0.0 if --join names another host]
-    #[arg(long, value_name = "IP[:PORT]", value_parser = values::public_addr)]
-    bind: Option<SocketAddr>,
+    #[arg(long, value_name = "ADDR[:PORT]", value_parser = bind_addr)]
+    bind: Option<GossipAddr>,
     /// Send nothing until this many members have joined, this one included [default: 2, and 3 for total
     /// orders]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
@@ -72,6 +73,10 @@ pub(crate) struct ChatArgs {
     /// Whether broadcasts of other memberlist programs are forwarded, as by `kv-demo node` [default: on]
     #[arg(long, value_name = "on|off", hide_possible_values = true, value_parser = kv_config::switch())]
     forward_foreign: Option<bool>,
+}
+
+fn bind_addr(text: &str) -> Result<GossipAddr, String> {
+    GossipAddr::parse(text, 0, rumormill_mio::HostNames::Refused)
 }
 
 fn orders() -> impl TypedValueParser<Value = Order> {
@@ -113,6 +118,8 @@ fn drop(text: &str) -> Result<Ratio, String> {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ChatFailure {
     #[error(transparent)]
+    Address(#[from] GossipAddrError),
+    #[error(transparent)]
     Wire(#[from] WireError),
     #[error(transparent)]
     Chat(#[from] ChatError),
@@ -137,12 +144,14 @@ impl ChatArgs {
             self.expect.unwrap_or(if matches!(self.order, Order::Total(_)) { 3 } else { 2 });
         let millis = |millis: u32| Duration::from_millis(millis.into());
         let seeds = unlisted(&self.join);
+        let usual_bind = default_bind(&seeds);
+        let lookup = AddrLookup { waits: false, prefers_v6: usual_bind.is_ipv6() };
         let setup = ChatSetup {
             group: self.group.clone(),
             order: self.order,
             expect: expect.into(),
             name: self.name.clone(),
-            bind: self.bind.unwrap_or_else(|| default_bind(&seeds)),
+            bind: lookup.resolve("--bind", self.bind.as_ref())?.unwrap_or(usual_bind),
             invitation: Some(self.invitation()),
             seeds,
             settings: Settings {

@@ -151,6 +151,8 @@ pub(crate) enum SetupError {
     ThesisForwarding,
     #[error(transparent)]
     Token(#[from] super::server::MissingToken),
+    #[error(transparent)]
+    Address(#[from] super::gossip_addr::GossipAddrError),
     #[error(
         "--fsync, or KV_DEMO_FSYNC, is for a store on the disk: name its folder with --data-dir, or leave it \
          out"
@@ -175,7 +177,7 @@ pub(crate) enum SetupError {
 impl SetupError {
     /// Whether only the command line is wrong, not a file that it names.
     pub(crate) const fn is_usage(&self) -> bool {
-        !matches!(self, Self::Wire(_) | Self::Tuning(_) | Self::Key { .. })
+        !matches!(self, Self::Wire(_) | Self::Tuning(_) | Self::Key { .. } | Self::Address(_))
     }
 }
 
@@ -209,7 +211,8 @@ impl NodeArgs {
         if http.is_none() {
             hints.push(NO_HTTP.to_owned());
         }
-        let bind = self.server.bind.unwrap_or(file.bind);
+        let file_bind = self.server.file.as_ref().and_then(|file| Some(file.node.as_ref()?.bind));
+        let (bind, given_advertise) = self.server.addresses(file_bind, !self.check)?;
         // A file without `advertise` advertises its own `bind`, which a flag may replace by another address.
         let is_replaced = file.advertise == Some(file.bind) && !bind.ip().is_unspecified();
         let advertise = if is_replaced { Some(bind) } else { file.advertise };
@@ -248,7 +251,7 @@ impl NodeArgs {
             trace_name: self.config.and(name.as_ref()).map(|_| file.name),
             name,
             bind,
-            advertise: self.server.advertise.or(advertise),
+            advertise: given_advertise.or(advertise),
             http,
             seeds: first_given(self.server.seeds(), file.seeds),
             resolver: Resolver::new(self.server.dns_server.or(file.dns_server)),
@@ -257,6 +260,11 @@ impl NodeArgs {
             hints,
             election,
         })
+    }
+
+    /// Returns whether [`setup`](Self::setup) may wait for the network.
+    pub(crate) fn may_wait(&self) -> bool {
+        !self.check && self.server.needs_lookup()
     }
 
     /// Returns the node as the configuration file describes it, and the node's name in the cluster.

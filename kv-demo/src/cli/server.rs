@@ -1,7 +1,7 @@
 //! Flags that `node` and `cell` share, and that each converts into its own setup. A new one that needs no conversion
 //! belongs in [`ServerOptions`].
 
-use std::net::SocketAddr;
+use std::net::{Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
 use clap::Args;
@@ -13,20 +13,23 @@ use kv_config::{FileFlag, HTTP_TOKEN, MemberFile, NodeOptions, RESP_PASSWORD, Se
 use kv_node::resp::{Memory, Policy, TlsFiles};
 
 use super::access::AccessArgs;
+use super::gossip_addr::{AddrLookup, GossipAddr, GossipAddrError};
 use super::tls::HttpTlsArgs;
 use super::values::{self, Listed, unlisted};
 
 #[derive(Debug, Args)]
 pub(super) struct ServerArgs {
-    /// Address to listen on for gossip, UDP and TCP. If this host or a member to join has only IPv6, the default is
-    /// [::]:7946 instead [default: 0.0.0.0:7946]
-    #[arg(long, value_name = "IP:PORT", value_parser = values::gossip_addr)]
-    pub(super) bind: Option<SocketAddr>,
+    /// Address to listen on for gossip, UDP and TCP. ADDR is an IP address, an interface such as eth1, or a subnet such as
+    /// 192.168.56.0/24. If this host or a member to join has only IPv6, the default is [::]:7946 instead [default:
+    /// 0.0.0.0:7946]
+    #[arg(long, value_name = "ADDR[:PORT]", value_parser = GossipAddr::parse_bind)]
+    bind: Option<GossipAddr>,
     /// Gossip address that other members use to reach this member. Set it behind NAT, or to choose among several
-    /// interfaces. Port 0 stands for the port of --bind [default: the address of --bind, or else an address of this
-    /// host]
-    #[arg(long, value_name = "IP:PORT", value_parser = values::public_addr)]
-    pub(super) advertise: Option<SocketAddr>,
+    /// interfaces. ADDR is an IP address, an interface such as eth1, a subnet such as 192.168.56.0/24, or a host name. It is
+    /// resolved once at the start, which waits up to 10 s for a late network. Without PORT, the port of --bind applies
+    /// [default: the address of --bind, or else the address from which this host reaches its first peer]
+    #[arg(long, value_name = "ADDR[:PORT]", value_parser = GossipAddr::parse_advertise)]
+    advertise: Option<GossipAddr>,
     /// Gossip addresses of members to join, separated by commas. The flag may be repeated. HOST is an IP address or a
     /// host name. Without PORT, the port of --bind is tried first, then 7946. A name that starts with an underscore or
     /// with `srv:` is looked up as an SRV record. Addresses that do not answer are retried without limit, and names are
@@ -67,6 +70,33 @@ impl ServerArgs {
     pub(super) fn given_as_table(&self) -> String {
         let keys: String = self.given.iter().map(|key| format!("{key}\n")).collect();
         format!("[defaults]\n{}", escape_json(&keys))
+    }
+
+    /// Returns whether [`addresses`](Self::addresses) may have to wait for the network.
+    pub(super) fn needs_lookup(&self) -> bool {
+        self.bind.iter().chain(&self.advertise).any(GossipAddr::needs_lookup)
+    }
+
+    /// Returns the address to bind, and that of `--advertise`. `file_bind` applies if `--bind` is missing.
+    pub(super) fn addresses(
+        &self,
+        file_bind: Option<SocketAddr>,
+        waits: bool,
+    ) -> Result<(SocketAddr, Option<SocketAddr>), GossipAddrError> {
+        let everywhere = kv_config::everywhere(&self.seeds());
+        let mut lookup = AddrLookup { waits, prefers_v6: everywhere.is_ipv6() };
+        let bind = lookup.resolve("--bind", self.bind.as_ref())?.or(file_bind);
+        lookup.prefers_v6 = bind.unwrap_or(everywhere).is_ipv6();
+        let advertise = lookup.resolve("--advertise", self.advertise.as_ref())?;
+        // The operator has not seen the family of a selected address, and nobody could reach it on a socket for IPv4.
+        let is_selected = self.advertise.as_ref().is_some_and(GossipAddr::needs_lookup);
+        match advertise {
+            Some(addr) if is_selected && addr.is_ipv6() && !lookup.prefers_v6 => match bind {
+                Some(_) => Err(GossipAddrError::OtherFamily(addr)),
+                None => Ok(((Ipv6Addr::UNSPECIFIED, everywhere.port()).into(), advertise)),
+            },
+            _ => Ok((bind.unwrap_or(everywhere), advertise)),
+        }
     }
 
     pub(super) fn seeds(&self) -> Vec<Seed> {

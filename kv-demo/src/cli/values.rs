@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use kv_config::tag::Tag;
-use kv_config::{DNS_PORT, NODE_DNS_PORT, RESP_PORT, SEED_PORT, Seed, SeedAddr};
+use kv_config::{DNS_PORT, NODE_DNS_PORT, RESP_PORT, Seed, SeedAddr};
 
 pub(crate) use kv_config::flag_values::{Listed, algorithm, unlisted};
 pub(crate) use kv_config::{millis, pause, retention};
@@ -51,16 +51,6 @@ pub(crate) fn size(text: &str) -> Result<usize, String> {
 pub(crate) fn neighbors(text: &str) -> Result<Listed<SocketAddr>, String> {
     let read = |item: &str| kv_config::read_addr(item, 0).map_err(|fix| format!("`{item}`: {fix}"));
     Listed::read(text, read)
-}
-
-/// Parses the address on which to listen for gossip.
-pub(crate) fn gossip_addr(text: &str) -> Result<SocketAddr, String> {
-    kv_config::read_addr(text, SEED_PORT).map_err(|fix| fix.to_string())
-}
-
-/// Parses an address whose port may be 0, for the bound port.
-pub(crate) fn public_addr(text: &str) -> Result<SocketAddr, String> {
-    kv_config::read_addr(text, 0).map_err(|fix| fix.to_string())
 }
 
 /// Parses the address of a DNS server.

@@ -161,24 +161,14 @@ impl<S: DatagramSocket> NodeIo<S> {
         let Some(connection) = self.connections.get_mut(&stream) else { return };
         match connection.advance() {
             Progress::Connected => {
-                self.correct_guessed_addr(common, stream);
+                if let Ok(source) = connection.socket().local_addr() {
+                    self.guess.on_connected(&mut self.node, common.clock.now(), source);
+                }
                 self.handle_stream_input(common, stream, StreamInput::Connected);
             }
             Progress::Written => self.handle_stream_input(common, stream, StreamInput::Written),
             Progress::Failed => self.fail_stream(common, stream),
             Progress::Waiting | Progress::Read(_) | Progress::Closed => {}
-        }
-    }
-
-    /// Corrects the advertised address, if it was only guessed at the start. The local address of an outgoing
-    /// connection shows through which interface this host reaches other members.
-    fn correct_guessed_addr(&mut self, common: &Common, stream: StreamId) {
-        let connection = self.connections.get(&stream).filter(|_| self.is_addr_guessed);
-        let Some(Ok(source)) = connection.map(|connection| connection.socket().local_addr()) else {
-            return;
-        };
-        if let Some(addr) = socket::address_by(source, &self.node) {
-            self.call(common.clock.now(), |node, now| node.set_addr(now, addr));
         }
     }
 
@@ -208,9 +198,8 @@ impl<S: DatagramSocket> NodeIo<S> {
     }
 
     fn handle_stream_input(&mut self, common: &Common, stream: StreamId, input: StreamInput<'_>) {
-        // Errors can be ignored. Either the node has already closed the stream, or the bytes were malformed, in which
-        // case the node counts them and closes the stream itself.
-        let _ = self.call(common.clock.now(), |node, now| node.handle_stream(now, stream, input));
+        self.guess.handle_stream(&mut self.node, common.clock.now(), stream, input);
+        self.on_called();
     }
 }
 

@@ -120,6 +120,12 @@ impl Membership {
         self.healer.forget_addr(seed);
     }
 
+    /// Iterates over the addresses of the other members in any state, of the seeds, and of the lost peers.
+    pub(crate) fn remembered_addrs(&self) -> impl Iterator<Item = SocketAddr> {
+        let others = self.table.iter().filter(|&(id, _)| id != self.me.id);
+        others.map(|(_, record)| record.addr.socket_addr()).chain(self.healer.addrs())
+    }
+
     /// Number of seeds that have not answered yet.
     pub(crate) fn seeds_waiting(&self) -> usize {
         self.seeds.len()

@@ -1,13 +1,16 @@
 //! Answers the pings and push/pull requests that peers send over streams.
 
+use core::net::SocketAddr;
+
 use super::StateExchange;
 use super::lists::state_form_of;
 use crate::context::Context;
 use crate::identity::StreamId;
 use crate::membership::Membership;
+use crate::membership::push_pull::versions_agree;
 use crate::streams::Streams;
 use crate::wire::encoded;
-use crate::wire::message::{Ack, Ping};
+use crate::wire::message::{Ack, NodeAddr, Ping, WireState};
 use crate::wire::stream::{PushPull, StreamError};
 
 /// The error text that a peer receives if its merge is refused.
@@ -44,6 +47,28 @@ impl Membership {
         }
         let ack = Ack { seq: ping.seq, ..Ack::default() };
         streams.write_answer(cx, id, encoded(|bytes| ack.encode(bytes)))
+    }
+
+    /// Returns the advertised address of the peer that has sent `list` from `source`, if this node is still alone.
+    pub(crate) fn find_first_peer(
+        &self,
+        cx: &Context,
+        source: SocketAddr,
+        list: &PushPull<'_>,
+    ) -> Option<SocketAddr> {
+        if self.table.live() > 1 || !versions_agree(&self.table, list.nodes()) {
+            return None;
+        }
+        // A list does not mark its sender. If no member has the source's address, we take the first record, which is
+        // the sender's own in Rumormill's lists.
+        list.nodes()
+            .filter(|node| {
+                node.state == WireState::ALIVE && *node.alive.node != *self.me.name.as_bytes()
+            })
+            .filter_map(|node| NodeAddr::from_wire(&node.alive.addr, node.alive.port))
+            .map(|addr| addr.socket_addr())
+            .filter(|addr| cx.params.allows(addr.ip()))
+            .min_by_key(|addr| addr.ip() != source.ip())
     }
 
     pub(crate) fn answer_with_ours(

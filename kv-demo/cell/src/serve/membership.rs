@@ -7,7 +7,8 @@ use bytes::Bytes;
 use kv_config::answers::{MembersBody, StatusView};
 use kv_config::diagnosis::{Evidence, diagnose};
 use kv_config::membership::{
-    ChangeLog, StatusBody, exclusions, gossip_status, members_view, now_ms, round_trip, subject,
+    AddressWarnings, ChangeLog, StatusBody, exclusions, gossip_status, members_view, now_ms,
+    round_trip, subject,
 };
 use rumormill_coord::http::MemberSource;
 use rumormill_host::consul::to_json;
@@ -33,9 +34,11 @@ impl Membership {
     }
 
     async fn record_changes(self: Arc<Self>, mut events: Events) {
+        let mut address_warnings = AddressWarnings::default();
         while let Some(event) = events.next().await {
             let fact = &event.fact;
-            self.cluster.call(|node, _| {
+            self.cluster.call(|node, now| {
+                address_warnings.on_event(node, now, fact);
                 let member = subject(fact).and_then(|name| node.member(name.as_bytes()));
                 self.changes.send_if_modified(|log| {
                     log.record(now_ms(), fact, node.local().name, member.as_ref()).is_some()

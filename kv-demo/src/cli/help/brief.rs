@@ -33,7 +33,7 @@ const COMMON_FLAGS: [(&str, &[(&str, &str)]); 3] = [
             ("name", "Unique name of this member [default: its address]"),
             ("check", "Validate and print the settings, then exit"),
             ("bind", "Gossip address, UDP and TCP [default: 0.0.0.0:7946]"),
-            ("advertise", "Gossip address as other members see it"),
+            ("advertise", "Address, interface or subnet for the others"),
             ("join", "Gossip addresses of members to join"),
             ("encrypt-key-file", "Encrypt gossip with the key in this file"),
             ("data-dir", "Keep the store on disk, not only in memory"),

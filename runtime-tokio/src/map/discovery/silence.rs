@@ -8,7 +8,7 @@
 //! as a "no" after several such questions, during which the cluster has accepted B and nobody has suspected A.
 //!
 //! B may not know that it has moved, if its seed has never met its predecessor. So A also sends a *deferral* to the source
-//! address of a question that it cannot answer, and B then waits for the answer. Release 0.1.6 sends no deferrals.
+//! address of a question that it cannot answer, and B then waits for the answer.
 
 use std::time::Duration;
 

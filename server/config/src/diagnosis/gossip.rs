@@ -8,6 +8,7 @@ use super::enumerate;
 use super::evidence::{Evidence, is_loopback};
 use crate::answers::{Change, ChangeKind, MemberView, MembersView};
 use crate::member_role::CELL;
+use crate::membership::address_warnings::ALONE_FIX;
 use crate::membership::problems::Problem;
 use crate::port_diagnosis::NO_GOSSIP;
 
@@ -28,6 +29,9 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Problem> {
     let unnamed: Vec<&str> = silent.iter().copied().filter(is_unnamed).collect();
     found.extend(silent_finding(&unnamed, &evidence.view));
     found.extend(seed_finding(evidence, &silent));
+    if !evidence.is_server {
+        found.extend(still_alone_finding(evidence));
+    }
     found.extend(only_cells_finding(&evidence.view).filter(|_| !evidence.is_server));
     found.extend(one_way_findings(evidence, &silent));
     found.extend(left_behind_finding(evidence, &silent));
@@ -103,7 +107,42 @@ fn silent_finding(silent: &[&str], view: &MembersView) -> Option<Problem> {
         "check whether {they_run}, and whether the network and its firewalls let UDP and TCP through to {}{others}",
         first.addr
     );
-    Some(Problem::new(what, fix))
+    Some(Problem::new(what, fix + &address_advice(first, view)))
+}
+
+/// Returns a further sentence for the advice on a member that has never answered a probe, and otherwise nothing.
+fn address_advice(member: &MemberView, view: &MembersView) -> String {
+    match own_addr(view) {
+        Some(own) if member.rtt_us.is_none() => format!(
+            ". If {} or this member's {own} is an address that the other cannot reach, correct it with --advertise",
+            member.addr
+        ),
+        _ => String::new(),
+    }
+}
+
+fn own_addr(view: &MembersView) -> Option<&str> {
+    view.members.iter().find(|member| member.name == view.node).map(|own| &*own.addr)
+}
+
+/// Reports that a seed at another address has answered, and that no member has come of it.
+pub(super) fn still_alone_finding(evidence: &Evidence) -> Option<Problem> {
+    let view = &evidence.view;
+    if view.members.len() > 1 || !view.conflicts.is_empty() {
+        return None;
+    }
+    let own = own_addr(view)?;
+    let is_other = |seed: &str| seed != own && !seed.parse().is_ok_and(is_loopback);
+    // An earlier answer may have come from a member that has gone since.
+    let mut recent = evidence.changes.iter().rev().take_while(|change| {
+        !matches!(change.what, ChangeKind::Failed | ChangeKind::Left | ChangeKind::Reaped)
+    });
+    let seed =
+        &recent.find(|it| it.what == ChangeKind::SeedReached && is_other(&it.member))?.member;
+    Some(Problem::new(
+        format!("the seed {seed} has answered, but this member at {own} stays alone"),
+        ALONE_FIX,
+    ))
 }
 
 /// Reports the members that answer, but that the broadcasts of this node have left behind.
@@ -161,11 +200,11 @@ fn seed_finding(evidence: &Evidence, silent: &[&str]) -> Option<Problem> {
     }
     if evidence.view.seeds_waiting == 0 {
         // A cell of one server is complete, and a server that waits for others has a finding of its own.
-        if evidence.is_server {
+        if evidence.is_server || still_alone_finding(evidence).is_some() {
             return None;
         }
-        let own = evidence.view.members.iter().find(|member| member.name == evidence.view.node);
-        let fix = if own.is_some_and(|own| own.addr.parse().is_ok_and(is_loopback)) {
+        let fix = if own_addr(&evidence.view).is_some_and(|own| own.parse().is_ok_and(is_loopback))
+        {
             "if there are other members on this host, join one: kv-demo join HOST:PORT. For other hosts, first give \
              the node another --bind or --advertise than a loopback address"
         } else {
@@ -234,7 +273,11 @@ fn one_way_findings(evidence: &Evidence, silent: &[&str]) -> Vec<Problem> {
                 "this affects all members: let this host send {blocked}, and check its own --advertise"
             )
         } else {
-            format!("open {blocked} to {} in the firewalls between", first.addr)
+            format!(
+                "open {blocked} to {} in the firewalls between{}",
+                first.addr,
+                address_advice(first, view)
+            )
         };
         let is_new = |member: &&MemberView| {
             last_reach_change(evidence, &member.name)

@@ -68,6 +68,9 @@ pub fn diagnose(evidence: &Evidence) -> Vec<Problem> {
     let notes = notes.chain(host::store_note(evidence)).chain(host::tombstone_note(evidence));
     let notes = notes.chain(cell::redis_notes(evidence));
     let notes = notes.chain(gossip::route_notes(evidence)).chain(gossip::unmet_note(evidence));
+    // A cell of one server is healthy if its seed is its own public address.
+    let notes =
+        notes.chain(evidence.is_server.then(|| gossip::still_alone_finding(evidence)).flatten());
     found.extend(notes.map(|note| Problem { is_note: true, ..note }));
     found
 }

@@ -1,12 +1,14 @@
 //! What a gossip member knows about its cluster. Nodes and the servers of a cell build their answers to `/members`,
 //! `/events`, `/rtt` and `/status` here, so that a client gets the same JSON from both.
 
+pub(crate) mod address_warnings;
 mod changes;
 pub mod problems;
 mod rtt;
 mod status;
 mod view;
 
+pub use address_warnings::AddressWarnings;
 pub use changes::{CHANGES_MAX, ChangeLog, subject};
 pub use rtt::{RttError, round_trip};
 pub use status::{MEMBERS_SHOWN, StatusBody, gossip_status};

@@ -17,10 +17,12 @@
 
 use std::path::Path;
 
+use rumormill_mio::{AddressSelector, HostNames};
+
 use super::from_toml::{Table, address, read_file, read_node};
 use super::{
     ConfigError, DNS_PORT, FileFlag, Format, Mode, NodeFile, NodeOptions, Overrides, Place, Preset,
-    Problem, from_ini, has_extension, in_file, is_toml, located, read_text,
+    Problem, from_ini, has_extension, in_file, is_toml, located, read_addr, read_text,
 };
 use crate::wire::WireOptions;
 
@@ -167,7 +169,13 @@ pub(super) fn parse_toml(
     let has_server_defaults = defaults.entries.contains_key("servers");
     let mut of_kind = take_kind_defaults(&mut defaults, query.kind)?;
     let own = take_own_table(&mut tables, query, has_server_defaults);
-    let has_bind = matches!(&own, Ok(Some(table)) if table.entries.contains_key("bind"));
+    // A `NodeFile` holds only IP addresses, so an interface, a subnet or a host name is left to the flag.
+    let is_selector =
+        |key| !needs_bind && matches!(&own, Ok(Some(table)) if has_selector(table, key));
+    let has_bind = matches!(&own, Ok(Some(table)) if table.entries.contains_key("bind"))
+        && !is_selector("bind");
+    let mut node_keys = NODE_KEYS.to_vec();
+    node_keys.retain(|&key| key != "advertise" || !is_selector(key));
     // The keys of a node with `bind` fill a `NodeFile`. In all other cases, a key stands for its flag.
     let is_node_file = query.kind == MemberKind::Node && (has_bind || needs_bind);
     let (default_keys, own_keys): (&[&[&str]], &[&[&str]]) = match is_node_file {
@@ -178,7 +186,7 @@ pub(super) fn parse_toml(
                 WireOptions::KEYS,
                 &["nodes", "servers"],
             ],
-            &[&TUNING_KEYS, &NODE_KEYS, NodeOptions::KEYS],
+            &[&TUNING_KEYS, &node_keys, NodeOptions::KEYS],
         ),
         false => (&[&TUNING_KEYS, &FORMER_KEYS, &["nodes", "servers"]], &[&TUNING_KEYS]),
     };
@@ -196,6 +204,14 @@ pub(super) fn parse_toml(
         file.node = Some(NodeFile { overrides, wire, dns_server, ..read_node(name, &own)? });
     }
     Ok(file)
+}
+
+/// Returns whether the value of a key is an interface, a subnet or a host name.
+fn has_selector(table: &Table<'_>, key: &str) -> bool {
+    let text = table.entries.get(key).and_then(|value| value.get_ref().as_str());
+    text.is_some_and(|text| {
+        read_addr(text, 0).is_err() && AddressSelector::parse(text, HostNames::Any).is_some()
+    })
 }
 
 impl MemberFile {

@@ -284,6 +284,18 @@ pub fn host_names(
     seeds.iter().map(host_name).collect()
 }
 
+/// Returns the IP addresses that the seeds have within a time limit. The caller must not be inside an async runtime.
+#[must_use]
+pub fn seed_ips(resolver: &Resolver, seeds: &[Seed], within: Duration) -> Vec<IpAddr> {
+    let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else {
+        return Vec::new();
+    };
+    let found = runtime.block_on(resolver.resolve_all(seeds, within));
+    // Dropping the runtime would wait for a lookup that hangs.
+    runtime.shutdown_background();
+    found.iter().flatten().flat_map(Addresses::all).map(|addr| addr.ip()).collect()
+}
+
 /// Resolves a seed on a thread that has no async runtime.
 fn resolve_blocking(resolver: &Resolver, seed: &Seed) -> LookupResult {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

@@ -6,7 +6,7 @@ use std::time::Duration;
 use kv_config::answers::{Change, ChangeKind, HostFault, JoinOutcome};
 use kv_config::greeting::SilentSeeds;
 use kv_config::member_role::is_node;
-use kv_config::membership::{ChangeLog, subject};
+use kv_config::membership::{AddressWarnings, ChangeLog, subject};
 use kv_config::names;
 use kv_config::port_diagnosis::{CELL_JOINED, is_cell_at, why_not_joined};
 use kv_config::terminal::escape;
@@ -88,8 +88,9 @@ pub(crate) struct KvApp {
     /// Seeds that were given as addresses; they are retried indefinitely.
     seeds: Vec<SocketAddr>,
     silent_seeds: SilentSeeds,
+    address_warnings: AddressWarnings,
     seed_answers: SeedAnswers,
-    roster: Roster,
+    pub(super) roster: Roster,
     uptime: UptimeReporter,
     joins: Joins,
     startup: Startup,
@@ -147,6 +148,7 @@ impl KvApp {
             has_seed_answered: false,
             seeds,
             silent_seeds: SilentSeeds::default(),
+            address_warnings: AddressWarnings::default(),
             roster,
             uptime: UptimeReporter::new(time.now, uptime),
             joins: Joins::default(),
@@ -474,6 +476,7 @@ impl KvApp {
             return;
         }
         self.silent_seeds.on_event(&event.fact);
+        self.address_warnings.on_event(node, time.now, &event.fact);
         self.seed_names.on_event(&event.fact);
         self.on_change(node, time, &event.fact);
         if let Some(elector) = &mut self.elector

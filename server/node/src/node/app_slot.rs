@@ -119,6 +119,10 @@ impl App for AppSlot {
     fn on_turn(&mut self, ctl: &mut Ctl<'_>) {
         let Some(RunningApp { app, key, .. }) = self.0.as_deref_mut() else { return };
         ctl.call(*key, |node, now| app.begin_turn(node, real_time(now)));
+        // Only a lone node changes its address for a joiner.
+        if ctl.node(*key).live_members() == 1 {
+            ctl.set_saved_peers(*key, app.roster.addrs().collect());
+        }
         if let Some((clients, store)) = app.lend_store(real_time(ctl.now())) {
             clients.serve(ctl, *key, store);
         }

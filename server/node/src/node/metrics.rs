@@ -22,7 +22,7 @@ pub(super) fn collect(
         "saved_member_unmet",
         "1 for each member that the data directory lists, and that this node has not met since its start.",
         "member",
-        roster.unmet().map(|(name, _)| (names::text(name), 1)),
+        roster.unmet().map(|name| (names::text(name), 1)),
     );
     let help = "Messages published here that another node did not acknowledge, counted once for each such node.";
     metrics.add("pubsub_messages_lost_total", help, clients.map_or(0, Clients::lost_messages));

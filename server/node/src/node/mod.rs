@@ -153,6 +153,7 @@ pub fn run_to_end(
     let uptime_file = storage.data_dir.as_deref().map(UptimeFile::read);
     let restored =
         runtime.call(key, |node, now| open_store(node, now, setup, storage, extra, &handle))?;
+    let addr = correct_guess(&mut runtime, key, setup, &restored);
     let host = Box::new(RealHost::new(handle.clone(), uptime_file.as_ref()));
     let (clients, resp) = open_resp(setup, storage, extra)?.unzip();
     let bound = runtime.local_addr(key);
@@ -189,9 +190,9 @@ pub fn run_to_end(
     handle_signals(handle, &state)?;
     print_addresses(addr, http, resp, dns.transpose()?, extra.access.uses_stdout());
     greeting::greet(setup, &extra.server, addr);
-    // Without seeds there is no route from which to infer the right address.
+    // Without seeds, only a joiner can show the right address.
     if setup.advertise.is_none() && setup.bind.ip().is_unspecified() && setup.seeds.is_empty() {
-        tracing::info!(%addr, "advertising this address: set --advertise if other nodes connect through a VPN or NAT");
+        tracing::info!(%addr, "advertising this address, unless the first member joins through another network: set --advertise behind NAT");
     }
     (app.clients, app.observer) = (clients, observer);
     runtime.app_mut().0 = Some(Box::new(RunningApp { app, key, http_state: state }));
@@ -259,6 +260,20 @@ fn add_node(
         );
     }
     Ok(key)
+}
+
+/// Lets a guessed address follow the route to the seeds or to the saved members. Returns the advertised address.
+///
+/// The first connection would correct the guess too, but the greeting and the invitations need the address earlier.
+fn correct_guess(
+    runtime: &mut Runtime<AppSlot>,
+    key: NodeKey,
+    setup: &NodeSetup,
+    restored: &RestoredNode,
+) -> SocketAddr {
+    let seeds = setup.seeds.iter().filter_map(|seed| seed.host()?.parse().ok());
+    runtime.expect_peers(key, seeds, restored.roster.addrs().collect());
+    runtime.node(key).local().addr
 }
 
 fn random_seed<const N: usize>() -> Result<[u8; N], NodeError> {

@@ -105,11 +105,16 @@ impl Roster {
     }
 
     /// Iterates over the members of the last run that have not left, and that the node has not met in this run.
-    pub(super) fn unmet(&self) -> impl Iterator<Item = (&NodeName, SocketAddr)> {
+    pub(super) fn unmet(&self) -> impl Iterator<Item = &NodeName> {
         self.entries
             .iter()
             .filter(|(_, entry)| entry.sought_at.is_some() && entry.kind != EntryKind::Departed)
-            .map(|(name, entry)| (name, entry.addr))
+            .map(|(name, _)| name)
+    }
+
+    /// Iterates over the addresses of the saved members.
+    pub(super) fn addrs(&self) -> impl Iterator<Item = SocketAddr> {
+        self.entries.values().map(|entry| entry.addr)
     }
 
     /// Drops an absent member. Returns whether the roster had such a member.
@@ -322,7 +327,7 @@ mod tests {
         let restart = |saved: &Bytes, seeds: &[&str]| {
             let mut roster = Roster::restore(Instant::ZERO, saved.clone());
             roster.set_seeds(seeds.iter().map(ToString::to_string).collect());
-            let names: String = roster.unmet().map(|(name, _)| names::text(name)).collect();
+            let names: String = roster.unmet().map(names::text).collect();
             (names, run_alone(roster, 0))
         };
         let with_server = [FORMAT_1, b"\x01s\x0d10.0.0.3:7946\x01\xe8\x07"].concat().into();

@@ -60,12 +60,12 @@ impl fmt::Display for Unready {
             Self::SilentNodes(nodes) => write!(
                 f,
                 "{WAITS_FOR}{} to answer: if this lasts, check the route and \
-                 the gossip port in both directions",
+                 the gossip port in both directions, and --advertise on both sides",
                 list(nodes, None)
             ),
             Self::GoneNodes(nodes) => write!(
                 f,
-                "{WAITS_FOR}{}, which went away before answering, so this node may be cut off: check the network, or run \
+                "{WAITS_FOR}{}, which went away before answering, so this node may be cut off: check the network and --advertise, or run \
                  `kv-demo forget NAME` here for each node that is gone for good",
                 list(nodes, None)
             ),

@@ -1,0 +1,189 @@
+//! Chooses the name of a node or a server that has no `--name`, and that must guess its address.
+//!
+//! The library names such a member after the address of the default route. Virtual machines often share that address, so the
+//! program takes the address that leads to the seeds, which the member will really advertise.
+//!
+//! Votes are tied to names, so a data directory must keep its name even if the seeds change or the network is late. A new
+//! directory therefore records the choice in the file `default-name`. A directory that has data but no such file keeps the
+//! library's rule.
+//!
+//! ```text
+//! default-name:  version, the chosen IP address, and the address of the default route, separated by blanks
+//! ```
+
+use std::fs;
+use std::io::{self, Write as _};
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+use std::time::Duration;
+
+use kv_config::resolve::{Resolver, seed_ips};
+use kv_config::{Seed, SeedPlace};
+use rumormill_host::storage::{create_directory, replace_private_file};
+use rumormill_mio::{
+    NETWORK_TIMEOUT, has_one_network, is_local_ip, own_address, receives, route_to_peers,
+    wait_for_network,
+};
+
+const FILE: &str = "default-name";
+const VERSION: &str = "1";
+/// The files that show an earlier run of a node or a server. A watermark stays when a damaged database is moved away.
+const DATA_FILES: [&str; 4] = ["store.redb", "store.watermark", "cell.redb", "cell.watermark"];
+/// Time limit of one lookup of the seeds.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The settings on which the default name depends.
+#[derive(Debug)]
+pub(crate) struct NameSettings<'a> {
+    pub(crate) bind: SocketAddr,
+    pub(crate) advertise: Option<SocketAddr>,
+    pub(crate) seeds: &'a [Seed],
+    pub(crate) resolver: &'a Resolver,
+    pub(crate) data_dir: Option<&'a Path>,
+}
+
+impl NameSettings<'_> {
+    /// Returns the default name, or `None` if the library's rule applies. Blocks for a bounded time if the network is late.
+    ///
+    /// # Errors
+    ///
+    /// A message that names the fix, if the recorded choice cannot be read.
+    pub(crate) fn choose_name(&self) -> Result<Option<String>, String> {
+        // A given address is the name under both rules. A random port makes a new name at each start anyway.
+        if self.advertise.is_some() || !self.bind.ip().is_unspecified() || self.bind.port() == 0 {
+            return Ok(None);
+        }
+        let ip = match self.data_dir {
+            Some(folder) => self.choose_for_folder(folder)?,
+            None => self.follow_seeds(),
+        };
+        Ok(ip.map(|ip| SocketAddr::new(ip, self.bind.port()).to_string()))
+    }
+
+    fn choose_for_folder(&self, folder: &Path) -> Result<Option<IpAddr>, String> {
+        let saved = SavedChoice::read(&folder.join(FILE))?;
+        let ip = match saved {
+            // A choice counts only once a member has run under it, and the operator may have corrected the seeds since.
+            _ if !DATA_FILES.iter().any(|name| folder.join(name).exists()) => self.follow_seeds(),
+            None => None,
+            Some(saved) if is_local_ip(saved.ip) => Some(saved.ip),
+            // The host has a new address, as a pod has at each start. Another member may get the old one, and its name.
+            Some(saved) if saved.ip == saved.default_ip => self.follow_seeds(),
+            Some(saved) => Some(self.await_second_network(saved.ip)),
+        };
+        if let Some((ip, default_ip)) = ip.zip(own_address(self.bind.ip()))
+            && saved.is_none_or(|saved| saved.ip != ip)
+            && let Err(error) = (SavedChoice { ip, default_ip }).write(folder)
+        {
+            // A member must start on a full disk too. Without the file, its next start will apply the library's rule.
+            tracing::warn!(%error, "the default name cannot be saved in the data directory");
+            return Ok(saved.and(Some(ip)));
+        }
+        Ok(ip)
+    }
+
+    /// Waits for a route to the seeds, and returns the address at which it begins, or else that of the default route.
+    fn follow_seeds(&self) -> Option<IpAddr> {
+        let bound = self.bind.ip();
+        let has_seeds = self.seeds.iter().any(|seed| !matches!(seed.place, SeedPlace::Lan { .. }));
+        let routed = wait_for_network(
+            "a route to a seed, from which the default name is taken",
+            NETWORK_TIMEOUT,
+            || {
+                let ips = seed_ips(self.resolver, self.seeds, LOOKUP_TIMEOUT);
+                let source = route_to_peers(bound, ips.iter().copied()).map(|route| route.source);
+                let is_worth_waiting = if ips.is_empty() {
+                    // The name of a new cluster resolves only once its first member runs.
+                    has_seeds && !has_one_network()
+                } else {
+                    ips.iter().any(|&ip| receives(bound, ip) && !ip.to_canonical().is_loopback())
+                };
+                (source.is_some() || !is_worth_waiting).then_some(source)
+            },
+        );
+        routed.flatten().or_else(|| own_address(bound))
+    }
+
+    /// Waits for a saved address that was not on the default route, or for a new address that has replaced it.
+    ///
+    /// The default route leads to any seed while the second network is down, so that route must not rename the member.
+    fn await_second_network(&self, saved: IpAddr) -> IpAddr {
+        let found = wait_for_network(
+            &format!("the address {saved}, after which this member is named"),
+            NETWORK_TIMEOUT,
+            || {
+                if is_local_ip(saved) {
+                    return Some(saved);
+                }
+                let route = route_to_peers(
+                    self.bind.ip(),
+                    seed_ips(self.resolver, self.seeds, LOOKUP_TIMEOUT),
+                )?;
+                (!route.is_default).then_some(route.source)
+            },
+        );
+        found.unwrap_or_else(|| {
+            tracing::warn!("this member keeps its name, although the host lacks {saved}: set --name if the host has moved");
+            saved
+        })
+    }
+}
+
+/// The content of the file `default-name`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct SavedChoice {
+    ip: IpAddr,
+    /// The address that the library's rule would have chosen at the same time.
+    default_ip: IpAddr,
+}
+
+impl SavedChoice {
+    fn read(path: &Path) -> Result<Option<Self>, String> {
+        // If the directory itself is unusable, opening the database gives the better error.
+        if !path.exists() {
+            return Ok(None);
+        }
+        let reason = match fs::read_to_string(path).map(|text| Self::parse(&text)) {
+            Ok(Some(saved)) => return Ok(Some(saved)),
+            Ok(None) => "it is damaged, or from a newer version".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        Err(format!(
+            "{}: the file cannot be read ({reason}): give this member's name with --name",
+            path.display()
+        ))
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let [VERSION, ip, default_ip] = text.split_whitespace().collect::<Vec<_>>()[..] else {
+            return None;
+        };
+        Some(Self { ip: ip.parse().ok()?, default_ip: default_ip.parse().ok()? })
+    }
+
+    fn write(self, folder: &Path) -> io::Result<()> {
+        create_directory(folder)?;
+        let Self { ip, default_ip } = self;
+        replace_private_file(&folder.join(FILE), |file| {
+            writeln!(file, "{VERSION} {ip} {default_ip}")
+        })
+        .map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn format_1_is_read_and_other_content_is_refused() {
+        let [ip, default_ip] = ["192.168.56.2", "10.0.2.15"].map(|ip| ip.parse().unwrap());
+        assert_eq!(
+            SavedChoice::parse("1 192.168.56.2 10.0.2.15\n"),
+            Some(SavedChoice { ip, default_ip })
+        );
+        for text in ["", "1 192.168.56.2", "2 192.168.56.2 10.0.2.15\n"] {
+            assert_eq!(SavedChoice::parse(text), None, "{text}");
+        }
+    }
+}
