@@ -316,7 +316,7 @@ impl Replica {
             self.store.delete_ephemeral();
         }
         self.is_busy = self.store.collect();
-        self.is_busy |= self.store.strip_expired_values(self.peers.keys().map(|name| &**name));
+        self.is_busy |= self.store.strip_expired_values();
         self.expire_transfers(now);
         self.continue_checks(now);
         self.check_repair_deadline(now);
@@ -413,7 +413,6 @@ impl Replica {
             wants_reply: false,
             is_reply: false,
             role: self.own_role(),
-            needs_expired_values: false,
             wall_ms: now.wall_ms,
             out_of_order,
             vector,
@@ -665,8 +664,6 @@ impl Replica {
             peer.role = Some(have.role);
             peer.is_inherited &= have.role == HandoffRole::Leaving;
             peer.ledger = have.ledger;
-            let running_ms = self.store.running_time.ms();
-            self.store.collector.old_members.on_status(from, have.needs_expired_values, running_ms);
             self.note_slowest_clock(now);
             self.note_heir(from, have);
             // A request may omit the vector, so an empty vector in a request does not mean that the sender's store is

@@ -13,7 +13,6 @@ use crate::hlc::Hlc;
 use crate::log::RowId;
 use crate::origin::{Origin, OriginId, OriginIndex};
 use crate::running_time::RunningTime;
-use crate::state::old_members::OldMembers;
 use crate::store::{Limits, Store, compute_end};
 use crate::wire::{self, BatchEnd, Message, RecordEncoder, SAVED_RECORD, WireError};
 
@@ -162,11 +161,7 @@ impl Store {
         let times = self.running_time.save().map(|ms| ms.min(Hlc::MS_MAX));
         let end = BatchEnd {
             ledger: self.origins.ledger.checksum(),
-            sent: &running_time_ids()
-                .into_iter()
-                .zip(times)
-                .chain(self.collector.old_members.save())
-                .collect(),
+            sent: &running_time_ids().into_iter().zip(times).collect(),
             floor: &self.collector.floor,
             cover: Some(&known),
         };
@@ -204,8 +199,8 @@ impl Store {
         }
         // The clock continues from the last timestamp, however far that is ahead.
         store.clock.follow(Hlc::from_bits(batch.exchange), u64::MAX);
+        // Release 0.1.7 may have saved further entries in `sent`, whose ids begin with `old!`. They are ignored.
         store.running_time = RunningTime::restore(running_time_ids().map(|id| batch.sent.get(id)));
-        store.collector.old_members = OldMembers::restore(&batch.sent);
         store.index_restored();
         store.is_ledger_unsaved = false;
         store.mark_published();

@@ -10,7 +10,6 @@ pub(crate) mod ephemeral;
 pub(crate) mod events;
 pub(crate) mod latest;
 pub(crate) mod live_rows;
-pub(crate) mod old_members;
 pub(crate) mod overflow;
 pub(crate) mod requested_expiry;
 pub(crate) mod scan;

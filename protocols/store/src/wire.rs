@@ -45,11 +45,11 @@
 //! `DELETED_UNTIL_ID` and `EXPIRED_UNTIL_ID`.
 //!
 //! A stripped value has the flag `IS_STRIPPED`, empty bytes and the expiry `LONG_AGO_MS`. Its real expiry takes the next
-//! field, which otherwise only says whether a stamp follows. Release 0.1.6 ignores the flag. It reads an expired value that
-//! overrules older writes and loses to the same write with bytes, and it passes that value on without the real expiry.
+//! field, which otherwise only says whether a stamp follows. A store that release 0.1.6 has saved may hold such a value
+//! without the flag and the real expiry, so the decoder also recognises the value by `LONG_AGO_MS`.
 //!
-//! Every status has the flags `READS_SUMMARIES`, `ANNOUNCES_LEAVING` and `READS_CHECKS`. This release does not read them,
-//! but release 0.1.6 would treat a member without these flags as one of a much earlier release.
+//! Every status has the flag `READS_STRIPPED`. This release does not read the flag, but release 0.1.7 strips no value while
+//! it knows a member without the flag.
 
 mod decode;
 mod encode;

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use super::old_members::OldMembers;
 use crate::floor::Floor;
 use crate::log::RowId;
 use crate::running_time::RunningSecond;
@@ -64,7 +63,6 @@ pub(crate) struct Collector {
     pub(crate) expired_values: BTreeSet<(RunningSecond, RowId)>,
     /// The slowest wall clock of any other member minus our steady clock, in milliseconds. `i64::MAX` without members.
     pub(crate) slowest_clock_offset_ms: i64,
-    pub(crate) old_members: OldMembers,
     pub(crate) floor: Floor,
     /// Length of the longest partition that tombstones must outlast, in milliseconds.
     pub(crate) time_ms: u64,
@@ -82,7 +80,6 @@ impl Collector {
             row_bytes: 0,
             expired_values: BTreeSet::new(),
             slowest_clock_offset_ms: i64::MAX,
-            old_members: OldMembers::default(),
             floor: Floor::default(),
             time_ms,
             budget,

@@ -113,7 +113,6 @@ impl Store {
         self.settle(key);
         let row = self.table.find(key);
         let held = row.and_then(|row| self.table.item(row)).unwrap_or_default();
-        let is_shown_there = item.visible_since(self.now.wall_ms).is_some();
         let mut joined = held.clone();
         joined.join(item, &self.origins);
         let hash = |item: &Item| item.visible_hash(key, self.now.wall_ms, &self.origins);
@@ -127,10 +126,6 @@ impl Store {
                 // from a member that still has it, and the key could come and go for as long as any tombstone is left.
                 self.collector.move_to_back(self.tombstone(row), self.table.cost(row));
             }
-        } else if is_shown_there && held.stripped().is_some() && self.admits(key, &joined, row) {
-            // The member has missed an expiry. Release 0.1.6 accepts that expiry only together with the value's bytes, so
-            // we hold the bytes again for the member's next repair.
-            self.put(key, joined);
         }
     }
 }

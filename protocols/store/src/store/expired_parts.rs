@@ -42,15 +42,8 @@ impl Store {
         is_expired.then(|| (self.table.ends_at(row), row))
     }
 
-    /// Strips a limited number of expired values, given the names of the present members. Returns whether there may be more.
-    pub(crate) fn strip_expired_values<'a>(
-        &mut self,
-        members: impl Iterator<Item = &'a [u8]>,
-    ) -> bool {
-        self.collector.old_members.refresh(members, self.running_time.ms(), self.collector.time_ms);
-        if !self.collector.old_members.is_empty() {
-            return false;
-        }
+    /// Strips a limited number of expired values. Returns whether there may be more.
+    pub(crate) fn strip_expired_values(&mut self) -> bool {
         for _ in 0..STRIPPED_MAX {
             let first = self.collector.expired_values.first();
             let due = first.filter(|(ends_at, _)| self.running_time.ms_since(*ends_at) >= GRACE_MS);

@@ -7,8 +7,8 @@ use super::format::{
     ACCEPTS_HANDOFF, ACK, ACK_REQUEST, BATCH, BATCH_REQUEST, CHECK_REQUEST, COMPLETE_SUMMARY,
     CURRENT_WRITES, CURRENT_WRITES_REQUEST, DELETED_UNTIL_ID, DIGESTS, EXPIRED_UNTIL_ID, FORMAT,
     HAS_BYTES, HAS_DEL, HAS_SET, HAS_SLOTS, IS_EPHEMERAL, IS_LEAVING, IS_REPLY, IS_STRIPPED,
-    LEDGER_ID, LEDGER_PAGE, LEDGER_REQUEST, LONG_AGO_MS, NEWS, READS_STRIPPED, RECENT_SUMMARY,
-    REPAIR_PAGE, REPAIR_REQUEST, REPLY_SUMMARY, SAVED_RECORD, STATUS, SUMMARY, WANTS_REPLY,
+    LEDGER_ID, LEDGER_PAGE, LEDGER_REQUEST, LONG_AGO_MS, NEWS, RECENT_SUMMARY, REPAIR_PAGE,
+    REPAIR_REQUEST, REPLY_SUMMARY, SAVED_RECORD, STATUS, SUMMARY, WANTS_REPLY,
 };
 use super::message::{
     Batch, BatchRequest, BucketSet, CheckRequest, CurrentWrites, Digests, DirectMessage,
@@ -237,7 +237,7 @@ impl MessageReader {
                 if has(IS_STRIPPED) { self.stripped_end(named)? } else { self.end(stamp, named)? };
             let mut bytes =
                 has(HAS_BYTES).then(|| self.bytes(VALUE_LEN_MAX, "value")).transpose()?;
-            // A stripped value has lost its flag if release 0.1.6 has passed it on.
+            // A stripped value has lost its flag if release 0.1.6 has saved it.
             bytes.take_if(|bytes| {
                 bytes.is_empty() && (has(IS_STRIPPED) || end.expires == LONG_AGO_MS)
             });
@@ -356,7 +356,6 @@ impl MessageReader {
             wants_reply: flags & WANTS_REPLY != 0,
             is_reply: flags & IS_REPLY != 0,
             role: HandoffRole::from_flags(flags),
-            needs_expired_values: flags & READS_STRIPPED == 0,
             wall_ms,
             out_of_order,
             vector,

@@ -34,14 +34,11 @@ pub(super) const LEDGER_ID: OriginId = OriginId(u64::from_be_bytes(*b"retired!")
 pub(super) const DELETED_UNTIL_ID: OriginId = OriginId(u64::from_be_bytes(*b"deleted!"));
 pub(super) const EXPIRED_UNTIL_ID: OriginId = OriginId(u64::from_be_bytes(*b"expired!"));
 
-/// Flags of a status.
+/// Flags of a status. Release 0.1.7 also sets the bits 2, 3 and 6, so they cannot take a new meaning yet.
 pub(super) const WANTS_REPLY: u8 = 1;
 pub(super) const IS_REPLY: u8 = 1 << 1;
-pub(super) const READS_SUMMARIES: u8 = 1 << 2;
-pub(super) const ANNOUNCES_LEAVING: u8 = 1 << 3;
 pub(super) const IS_LEAVING: u8 = 1 << 4;
 pub(super) const ACCEPTS_HANDOFF: u8 = 1 << 5;
-pub(super) const READS_CHECKS: u8 = 1 << 6;
 pub(super) const READS_STRIPPED: u8 = 1 << 7;
 
 /// Kinds of summaries.
@@ -57,5 +54,5 @@ pub(super) const HAS_DEL: u8 = 1 << 3;
 pub(super) const HAS_SLOTS: u8 = 1 << 4;
 pub(super) const IS_STRIPPED: u8 = 1 << 5;
 
-/// The expiry that release 0.1.6 reads for a stripped value. It has passed by any clock, and loses to the real expiry.
+/// The placeholder in the expiry field of a stripped value. It has passed by any clock, and loses to the real expiry.
 pub(super) const LONG_AGO_MS: u64 = 1;

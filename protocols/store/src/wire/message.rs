@@ -83,8 +83,6 @@ pub(crate) struct ReplicaStatus {
     /// True if this message is a reply, so that it needs none.
     pub(crate) is_reply: bool,
     pub(crate) role: HandoffRole,
-    /// True if the sender runs release 0.1.6, which understands stripped values only in part.
-    pub(crate) needs_expired_values: bool,
     /// Wall clock of the sender.
     pub(crate) wall_ms: u64,
     /// Checksum of the writes that the sender has received out of order.

@@ -2,7 +2,7 @@
 
 use kv_store::snapshot;
 
-use crate::world::{DATAGRAM_LEN, EPOCH_MS, MINUTE, STATUS, World, name};
+use crate::world::{DATAGRAM_LEN, EPOCH_MS, MINUTE, World};
 
 const HOUR: u64 = 60 * MINUTE;
 const SECRET: &str = "card-number";
@@ -91,25 +91,6 @@ fn a_value_with_an_unknown_ttl_goes_with_its_tombstone_despite_restarts() {
         restart(&mut world, 0);
         assert_eq!(holds_secret(&world, 0), is_kept);
     }
-}
-
-#[test]
-fn values_stay_while_a_member_of_the_previous_release_may_need_them() {
-    let mut world = World::new(5, 2);
-    world.nodes[1].is_up = false;
-    // This status has the flags of release 0.1.6, a clock far ahead, no writes beyond gaps and an empty vector.
-    let status = [&[2, STATUS, 6][..], &name(1), &[0x4c], &[0x80; 6], &[1], &[0; 9]].concat();
-    let now = world.now(0);
-    world.nodes[0].replica.receive(now, &status.into()).unwrap();
-    world.set_until(0, "k", SECRET, Some(EPOCH_MS + 1_000));
-    world.run(5 * MINUTE);
-    restart(&mut world, 0);
-    world.run(30 * MINUTE);
-    assert!(holds_secret(&world, 0));
-    world.nodes[1].is_up = true;
-    world.meet();
-    world.run(5_000);
-    assert!(!holds_secret(&world, 0));
 }
 
 #[test]

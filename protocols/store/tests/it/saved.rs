@@ -94,8 +94,7 @@ fn a_key_that_was_forgotten_leaves_the_disk() {
 /// Release 0.1.5 wrote this snapshot after it had retired forty writers. Each had set one key, and `k0` was then deleted.
 #[test]
 fn a_released_snapshot_with_a_ledger_is_restored() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/snapshots/0.1.5");
-    let saved = std::fs::read(path).unwrap();
+    let saved = read_snapshot("0.1.5");
     let own = Origin { name: (*b"reader").into(), generation: 1 };
     let store = snapshot::decode(&saved, "flags", own, Limits::default(), [1; 16]).unwrap();
     assert_eq!((store.retired_writers(), store.len()), (40, 40));
@@ -124,11 +123,28 @@ fn an_idle_store_saves_its_ages_so_that_crashes_do_not_keep_a_value_for_ever() {
     }
 }
 
-/// This snapshot has a live key, a stripped value, and a value that expired 40 s of running time earlier.
 #[test]
 fn a_snapshot_of_format_3_is_restored_with_its_ages() {
-    let saved =
-        std::fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/snapshots/format-3")).unwrap();
+    check_ages("format-3");
+}
+
+/// Release 0.1.7 wrote this snapshot while it knew a member of 0.1.6, and therefore stripped no further value.
+#[test]
+fn a_released_snapshot_is_restored_without_its_list_of_old_members() {
+    let has_list = |saved: &[u8]| saved.windows(4).any(|window| window == b"old!");
+    assert!(has_list(&read_snapshot("0.1.7")));
+    let world = check_ages("0.1.7");
+    assert!(!has_list(&snapshot::encode(world.store(0), "flags")));
+}
+
+fn read_snapshot(file: &str) -> Vec<u8> {
+    std::fs::read(format!("{}/tests/snapshots/{file}", env!("CARGO_MANIFEST_DIR"))).unwrap()
+}
+
+/// Restores a snapshot that has a live key, a stripped value, and a value that expired 40 s of running time earlier. Runs
+/// the store until it has stripped that value too.
+fn check_ages(file: &str) -> World {
+    let saved = read_snapshot(file);
     let mut world = World::new(5, 1);
     world.run(100_000);
     world.restart(0, |own, seed| {
@@ -139,4 +155,5 @@ fn a_snapshot_of_format_3_is_restored_with_its_ages() {
         let has_bytes = |key: &str| world.store(0).describe(key.as_bytes())[0].contains("1 bytes");
         assert_eq!(["kept", "stripped", "expired"].map(has_bytes), expected);
     }
+    world
 }

@@ -116,15 +116,15 @@ fn an_ack_request_is_answered_once_when_the_write_arrives() {
 }
 
 #[test]
-fn every_status_has_the_flags_that_release_0_1_6_reads() {
-    const CAPABILITIES: u8 = 0b100_1100;
+fn every_status_has_the_flag_that_release_0_1_7_reads() {
+    const READS_STRIPPED: u8 = 1 << 7;
     let mut world = cluster(5, 2);
     let now = world.now(0);
     world.nodes[0].replica.request_statuses(now);
     let status = world.nodes[0].replica.poll().unwrap().message;
     // The flags follow the format, the type, and the sender's name with its length.
     let flags = status[3 + usize::from(status[2])];
-    assert_eq!((status[1], flags & CAPABILITIES), (STATUS, CAPABILITIES));
+    assert_eq!((status[1], flags & READS_STRIPPED), (STATUS, READS_STRIPPED));
 }
 
 #[test]
