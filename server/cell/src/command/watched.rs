@@ -1,16 +1,11 @@
 //! The watched keys of a transaction, as a server sends them to the leader.
 //!
-//! The version of a missing key tells when the key was missing. A server of release 0.1.6 sends such a key with the
-//! version 0, after a *marker* that carries the real version as its name. The marker is a key in a database that does not
-//! exist. This release sends the real version, which a leader of 0.1.6 accepts too, and only reads markers.
+//! The version of a missing key tells when the key was missing.
 
 use rumormill_redis::data::Dataset;
 use rumormill_redis::transaction::WatchedKey;
 
 use super::Watched;
-
-/// Database of a marker.
-const MARKER_DB: u8 = u8::MAX;
 
 /// Converts the keys that a connection watches for [`BatchStep::Exec`](super::BatchStep::Exec).
 pub(crate) fn encode_watched(keys: Vec<WatchedKey>) -> Vec<Watched> {
@@ -21,14 +16,7 @@ pub(crate) fn encode_watched(keys: Vec<WatchedKey>) -> Vec<Watched> {
 
 /// Returns whether a transaction must fail because a watched key has changed.
 pub(super) fn has_any_changed(watched: &[Watched], dataset: &Dataset, now_ms: u64) -> bool {
-    let mut marked = 0;
-    let keys = watched.iter().filter_map(|Watched { db, key, changed }| {
-        if *db == MARKER_DB {
-            marked = key[..].try_into().map_or(0, u64::from_be_bytes);
-            return None;
-        }
-        Some((*db, &key[..], if *changed == 0 { marked } else { *changed }))
-    });
+    let keys = watched.iter().map(|Watched { db, key, changed }| (*db, &key[..], *changed));
     dataset.has_any_changed(keys, now_ms)
 }
 
@@ -60,17 +48,5 @@ mod tests {
             set_and_delete(&mut dataset, key);
             assert!(has_any_changed(&watched, &dataset, 0), "{key}");
         }
-    }
-
-    #[test]
-    fn a_marker_of_release_0_1_6_gives_a_missing_key_its_version() {
-        let mut dataset = Dataset::default();
-        let WatchedKey { db, key, version } = watch(&dataset, "a");
-        let marker =
-            Watched { db: MARKER_DB, key: version.to_be_bytes().to_vec().into(), changed: 0 };
-        let watched = [marker, Watched { db, key, changed: 0 }];
-        assert!(!has_any_changed(&watched, &dataset, 0));
-        set_and_delete(&mut dataset, "a");
-        assert!(has_any_changed(&watched, &dataset, 0));
     }
 }
