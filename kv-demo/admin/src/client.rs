@@ -378,12 +378,6 @@ impl NodeClient {
     pub(crate) fn leave(&self, decommissions: bool) -> Result<(String, bool), RequestError> {
         let path = if decommissions { "decommission" } else { "leave" };
         let answer = self.agent.post(self.url(path)).header(OPERATOR, "1").send_empty();
-        let is_unknown = answer.as_ref().is_ok_and(|it| it.status() == StatusCode::NOT_FOUND);
-        if decommissions && is_unknown && !port_diagnosis::is_cell(&self.addr) {
-            let reason =
-                "the node is too old for --decommission, and still runs: upgrade it to 0.1.7 first";
-            return Err(RequestError::Refused { reason: reason.to_owned() });
-        }
         let losses = answer.as_ref().ok().and_then(|answer| answer.headers().get(LEAVE_LOSSES));
         let has_losses = losses.is_some_and(|value| value == "true");
         Ok((String::from_utf8_lossy(&self.read(answer)?).into_owned(), has_losses))
