@@ -2,7 +2,8 @@
 """Lets a released program write the files for the tests of old formats, and copies them into the repository.
 
 Run this once after each release, with `.ci/run record-formats`. The tests that read the files are in
-server/node/src/disk/tests.rs, server/node/src/services/saved.rs and server/cell/src/disk/formats.rs.
+server/node/src/disk/tests.rs, server/node/src/services/saved.rs, server/node/src/node/uptime_file.rs and
+server/cell/src/disk/formats.rs.
 """
 
 import json
@@ -18,6 +19,8 @@ ROOT = Path(__file__).resolve().parents[1]
 VISITS = 40
 # Once a minute, a node retires the writers that have been quiet for a minute.
 RETIRED_WITHIN_S = 140
+# Longer than all tombstones together, so that their size shows whether such a value has been stripped.
+LONG_VALUE = "v" * 2_000
 
 
 def folder_of_release(context: Context, parent: str) -> Path:
@@ -28,7 +31,7 @@ def folder_of_release(context: Context, parent: str) -> Path:
 
 
 def node_store(context: Context) -> None:
-    """A store with each type of value, tombstones, expired keys, a ledger of retired writers, and a service."""
+    """A node's directory with each type of value, tombstones, stripped values, a ledger, a roster and a service."""
     target, data = folder_of_release(context, "server/node/tests/stores"), context.folder / "data"
     node = context.node("alpha", data_dir=data)
     node.wait_ready()
@@ -43,7 +46,10 @@ def node_store(context: Context) -> None:
         "ZADD sorted 1 m",
         "HSET hash deleted v",
         "HDEL hash deleted",
-        "SET expired v PX 100",
+        f"SET expired {LONG_VALUE} PX 100",
+        # This expiry is a write of its own, so the stripped value keeps a second stamp.
+        f"SET shortened {LONG_VALUE}",
+        "PEXPIRE shortened 100",
         "SET expiring v PXAT 4000000000000",
     ]:
         client.call(*command.split())
@@ -60,10 +66,16 @@ def node_store(context: Context) -> None:
     visitor.stop()
     # A node does not report a retirement. The test that reads this store fails if there was none.
     time.sleep(RETIRED_WITHIN_S)
+    expect(node.metrics().value("rumormill_kv_tombstone_bytes") < len(LONG_VALUE), "the values are not stripped")
+
+    # The roster gets each kind of entry: a live node, a server, and the visitor, which has left.
+    server = context.cell(["server"]).start()["server"]
+    context.node("beta", join=[node, server]).wait_ready()
+    wait_until(lambda: server.gossip_address.encode() in (data / "store.redb").read_bytes(), "the server is saved", 60)
     expect(node.stop() == 0, "the node did not stop cleanly")
 
     target.mkdir()
-    for name in ["store.redb", "store.watermark", "services.json"]:
+    for name in ["store.redb", "store.watermark", "services.json", "node.uptime"]:
         shutil.copyfile(data / name, target / name)
 
 

@@ -41,6 +41,26 @@ fn the_suite_counts_the_copies_between_quarters_and_opens_runs_without_them() {
 }
 
 #[test]
+fn a_suite_of_release_0_1_7_is_reported_with_its_copies_between_quarters() {
+    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/suite-0.1.7");
+    let dir = folder("released-suite");
+    // The report writes into the directory, so it gets a copy.
+    for run_dir in ["runs/ring-4-classic-0", "runs/ring-4-thesis-matching-0"] {
+        fs::create_dir_all(dir.join(run_dir)).unwrap();
+        for file in ["run.json", "figures.json", "quarter-copies.json"] {
+            fs::copy(released.join(run_dir).join(file), dir.join(run_dir).join(file)).unwrap();
+        }
+    }
+    fs::copy(released.join("setup.json"), dir.join("setup.json")).unwrap();
+    assert!(run("report", &dir).contains("quarters"));
+    let results = fs::read_to_string(dir.join("results.json")).unwrap();
+    for copies in [r#""copies":253.0"#, r#""copies":79.0"#] {
+        assert!(results.contains(copies), "{results}");
+    }
+    fs::remove_dir_all(dir).unwrap();
+}
+
+#[test]
 fn processes_count_the_pieces_and_acks_of_relays() {
     let dir = folder("relays");
     let json = run(

@@ -87,9 +87,42 @@ fn check_released_store(released: &Path) {
     }
     // Later releases have kept the tombstones of a key, of a field and of an expired key.
     if !released.ends_with("0.1.4") && !released.ends_with("0.1.5") {
-        assert_eq!((store.keys(), store.deleted(), store.get(b"expired")), (7, 3, None));
+        assert_eq!((store.keys(), store.get(b"expired")), (7, None));
         assert_eq!(store.expires(b"expiring"), Some(Some(4_000_000_000_000)));
+        if released.ends_with("0.1.6") {
+            assert_eq!(store.deleted(), 3);
+        } else {
+            check_stripped_values(&store);
+        }
     }
+}
+
+/// Checks that two expired values have lost their bytes, but have kept their real expiries and have not become deletes.
+fn check_stripped_values(store: &Store) {
+    assert_eq!(store.deleted(), 4);
+    for key in ["expired", "shortened"] {
+        let lines = store.describe(key.as_bytes());
+        assert!(lines.len() == 1 && lines[0].contains("a value that has ended"), "{lines:?}");
+        let (_, expiry) = lines[0].split_once("ends at ").unwrap();
+        let expiry_ms: u64 = expiry.split(',').next().unwrap().parse().unwrap();
+        assert!(expiry_ms > 1_700_000_000_000, "{lines:?}");
+    }
+}
+
+#[test]
+fn the_roster_of_release_0_1_7_is_read() {
+    /// A live node, a live server, and a node that has left.
+    const ROSTER: &[u8] = b"\x01\
+        \x04beta\x0f127.0.0.1:14589\x00\x80\xa3\x05\
+        \x06server\x0f127.0.0.1:16544\x01\x80\xa3\x05\
+        \x07visitor\x0f127.0.0.1:16774\x02\xf3\xa1\x05";
+
+    let folder = Folder::new("released-roster");
+    let path = folder.0.join(FILE);
+    fs::write(&path, include_bytes!("../../tests/stores/0.1.7/store.redb")).unwrap();
+    // A copy of a store drops its roster, so we pass the creation time of the original file.
+    let content = read_content(&Database::create(&path).unwrap(), "1798869622150073452").unwrap();
+    assert_eq!(content.roster, ROSTER);
 }
 
 #[test]

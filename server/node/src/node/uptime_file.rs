@@ -70,6 +70,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_file_of_release_0_1_7_is_read() {
+        let name = format!("rumormill-released-uptime-{}", std::process::id());
+        let folder = std::env::temp_dir().join(name);
+        fs::create_dir(&folder).unwrap();
+        fs::write(folder.join(FILE), include_bytes!("../../tests/stores/0.1.7/node.uptime"))
+            .unwrap();
+        assert_eq!(UptimeFile::read(&folder).since, Duration::from_millis(1_798_869_622_149));
+        fs::remove_dir_all(folder).unwrap();
+    }
+
+    #[test]
     fn only_a_quick_restart_continues_the_uptime() {
         let folder = std::env::temp_dir().join(format!("rumormill-uptime-{}", std::process::id()));
         fs::create_dir(&folder).unwrap();
