@@ -42,13 +42,13 @@ def absent_old_node(context: Context) -> None:
     b.join, c.join = [a], [a, b]
     restart(a)
     restart(b)
-    call(a, f"SET extended {SECRET}", "SET deleted v", "SET kept v")
-    wait_for_values([a, b], {"extended": SECRET, "deleted": "v", "kept": "v"})
+    call(a, f"SET extended {SECRET}", "SET deleted v", "SET expired v", "SET kept v")
+    wait_for_values([a, b], {"extended": SECRET, "deleted": "v", "expired": "v", "kept": "v"})
     restart(b, *ALONE)
     a.program = context.program
     restart(a)
     call(b, "SET replaced older")
-    call(a, f"SET replaced {SECRET} EX 1", "EXPIRE extended 1", "DEL deleted")
+    call(a, f"SET replaced {SECRET} EX 1", "EXPIRE extended 1", "EXPIRE expired 1", "DEL deleted")
     time.sleep(0.01)
     call(b, "EXPIRE extended 3600")
     wait_for_values([a], {"kept": "v"})
@@ -60,6 +60,7 @@ def absent_old_node(context: Context) -> None:
     a.stop()
     b.join = [c]
     restart(b)
+    # b still holds the bytes of `expired`, and must take that key's expiry from the stripped value.
     values = {"extended": SECRET, "kept": "v"}
     wait_for_values([b, c], values)
     for node in (a, b, c):
