@@ -1,5 +1,5 @@
 //! The two formats with which the [relay route](super::relay) has fewer units of work. Both have kind 14, and a member sends
-//! them only to a peer whose acks say that it reads them.
+//! them only to a peer that has acknowledged a piece.
 //!
 //! A *bundle* is a piece that holds several whole broadcasts with consecutive serials. Its header is that of the first
 //! broadcast, and its bytes are a list of [entries](BundleEntry).

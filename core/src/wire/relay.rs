@@ -61,6 +61,7 @@ const CONGESTED: u8 = 2;
 const DEFERRED: u8 = 4;
 const CATCHING_UP: u8 = 8;
 const SKIPPED: u8 = 16;
+/// Set in every ack and never read. Release 0.1.7 sends [bundles and trains](bundle) only to a peer that sets this flag.
 const READS_BUNDLES: u8 = 32;
 
 /// The longest UDP payload that needs no fragments on a path with the minimum MTU of IPv6, 1280 bytes (RFC 8200 §5).
@@ -245,8 +246,6 @@ pub(crate) struct PieceAck {
     pub(crate) is_deferred: bool,
     /// Whether the recipient's link is full with the pieces that it requests, so that it asks to be skipped.
     pub(crate) is_catching_up: bool,
-    /// Whether the recipient reads [bundles and trains](bundle). Release 0.1.6 does not, and ignores the flag.
-    pub(crate) reads_bundles: bool,
 }
 
 /// An entry in a message of acks.
@@ -266,16 +265,9 @@ impl Entry for AckEntry {
         if flags & SKIPPED != 0 {
             return Ok(Self::Skipped(ticket.number));
         }
-        let [is_done, is_congested, is_deferred, is_catching_up, reads_bundles] =
-            [DONE, CONGESTED, DEFERRED, CATCHING_UP, READS_BUNDLES].map(|flag| flags & flag != 0);
-        Ok(Self::Ack(PieceAck {
-            ticket,
-            is_done,
-            is_congested,
-            is_deferred,
-            is_catching_up,
-            reads_bundles,
-        }))
+        let [is_done, is_congested, is_deferred, is_catching_up] =
+            [DONE, CONGESTED, DEFERRED, CATCHING_UP].map(|flag| flags & flag != 0);
+        Ok(Self::Ack(PieceAck { ticket, is_done, is_congested, is_deferred, is_catching_up }))
     }
 
     fn put<S: Sink + ?Sized>(&self, sink: &mut S) -> Result<(), Full> {
@@ -287,7 +279,7 @@ impl Entry for AckEntry {
                     (ack.is_congested, CONGESTED),
                     (ack.is_deferred, DEFERRED),
                     (ack.is_catching_up, CATCHING_UP),
-                    (ack.reads_bundles, READS_BUNDLES),
+                    (true, READS_BUNDLES),
                 ];
                 sink.put(&[flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).sum()])
             }
@@ -414,7 +406,7 @@ impl<'a> FeedStatus<'a> {
 }
 
 /// The first broadcast of a feed that the sender knows of, or the first after a new member. Only a member that has asked gets
-/// this message, because release 0.1.6 cannot decode it.
+/// this message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FeedStart<'a> {
     pub(crate) position: Position,

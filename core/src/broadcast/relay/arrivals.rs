@@ -242,7 +242,6 @@ impl RelayRoute {
             is_congested: duty.is_congested,
             is_deferred,
             is_catching_up: self.requests.is_catching_up(now),
-            reads_bundles: true,
         };
         self.controls.acknowledge(now, to, ack, if ack.is_done { &duty.skipped } else { &[] });
     }

@@ -121,7 +121,7 @@ impl RelayRoute {
         let live = table.get(to).filter(|record| record.state.is_live());
         let addr = live.map(|record| record.addr.socket_addr());
         let (now, mut writer) = (cx.now, cx.writer(buf, cx.needed_checksum()));
-        let reads_bundles = self.forwarder.transport.peers.reads_bundles(to);
+        let allows_bundles = self.forwarder.transport.peers.allows_bundles(to);
         let mut is_empty = true;
         self.forwarder.transport.fill(now, table, to, datagram_len_max(cx), |transmission| {
             let addr = addr.filter(|_| self.train_sender.to.is_none())?;
@@ -139,7 +139,7 @@ impl RelayRoute {
             // Only the first copy is known to suit the path. A later one that may not suit it begins the next datagram.
             let len = if is_first && fragment.bytes.len() > message_room(cx, fragment.overhead()) {
                 self.train_sender.begin(cx, addr, &piece, &mut writer)?
-            } else if piece.count == 1 || reads_bundles {
+            } else if piece.count == 1 || allows_bundles {
                 put_user_message(&mut writer, |out| piece.encode(out))?
             } else {
                 return None;

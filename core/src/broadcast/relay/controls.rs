@@ -167,7 +167,6 @@ mod tests {
     const NOW: Instant = Instant::ZERO;
 
     const ACK: PieceAck = PieceAck {
-        reads_bundles: true,
         ticket: Ticket { number: 7, attempt: 0 },
         is_done: true,
         is_congested: false,

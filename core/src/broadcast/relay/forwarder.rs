@@ -643,7 +643,7 @@ impl Forwarder {
     /// Queues a task for a member. Splits the piece if it is too long for the path to that member.
     fn send(&mut self, cx: &Context, table: &Table, to: MemberId, task: Task) {
         let task = Task { relay: Some(to), ..task };
-        // A bundle stays whole until its turn, by when the member may have said that it reads bundles.
+        // A bundle stays whole until its turn, by when the member may have sent its first ack.
         let grain = Grain {
             allows_bundles: true,
             ..self.transport.grain(cx, table, to, task.fragment.overhead())

@@ -1,7 +1,7 @@
 //! Packs short broadcasts into one piece, and splits a piece that does not suit the path to a peer.
 //!
 //! Each hop decides for itself. Suppose that A bundles 200 broadcasts into a piece of 14 kB, which B must forward to C, D and E.
-//! C gets the piece as it is. D is behind a narrow line, and gets 13 bundles that each fit a datagram. E runs release 0.1.6, and
+//! C gets the piece as it is. D is behind a narrow line, and gets 13 bundles that each fit a datagram. E has sent no ack yet, and
 //! gets 200 ordinary pieces. Each broadcast keeps its own serial, so all of them count and repair their losses alike.
 
 use alloc::vec::Vec;

@@ -183,7 +183,7 @@ struct Peer {
     unreliable_until: Instant,
     slow_until: Instant,
     used_at: Instant,
-    reads_bundles: bool,
+    has_acked: bool,
 }
 
 impl Peer {
@@ -411,13 +411,15 @@ impl Peers {
         self.busy = self.busy + usize::from(is_busy) - usize::from(was_busy);
     }
 
-    pub(super) fn note_reads_bundles(&mut self, now: Instant, member: MemberId, reads: bool) {
-        self.entry(now, member).reads_bundles = reads;
+    pub(super) fn note_ack(&mut self, now: Instant, member: MemberId) {
+        self.entry(now, member).has_acked = true;
     }
 
-    /// Returns whether a peer may get bundles. One that keeps timing out may have been restarted with an older release.
-    pub(super) fn reads_bundles(&self, member: MemberId) -> bool {
-        self.by_member.get(&member).is_some_and(|peer| peer.reads_bundles && peer.timeouts < 2)
+    /// Returns whether a peer may get bundles and trains: it has acknowledged a piece, and does not keep timing out.
+    ///
+    /// Every peer can read bundles. But on a lossy network, a first burst takes longer if it is bundled from the start.
+    pub(super) fn allows_bundles(&self, member: MemberId) -> bool {
+        self.by_member.get(&member).is_some_and(|peer| peer.has_acked && peer.timeouts < 2)
     }
 
     /// Avoids a member as a relay for a while.

@@ -216,7 +216,7 @@ impl Transport {
 
     /// Returns the pieces that the path to a peer carries now, if their header has this length.
     pub(super) fn grain(&self, cx: &Context, table: &Table, to: MemberId, header: usize) -> Grain {
-        let allows_bundles = self.peers.reads_bundles(to);
+        let allows_bundles = self.peers.allows_bundles(to);
         let is_fast = allows_bundles
             && self.has_fast_uplink()
             // A new peer's window must first double, which shows that its downlink keeps up with our uplink.

@@ -51,14 +51,8 @@ impl Sender {
     }
 
     fn acknowledge(&mut self, ticket: Ticket, is_done: bool, is_congested: bool) {
-        let ack = PieceAck {
-            ticket,
-            is_done,
-            is_congested,
-            is_deferred: false,
-            is_catching_up: false,
-            reads_bundles: true,
-        };
+        let ack =
+            PieceAck { ticket, is_done, is_congested, is_deferred: false, is_catching_up: false };
         self.transport.on_ack(self.now, &self.table, ack, Vec::new());
     }
 
@@ -164,7 +158,6 @@ fn only_an_immediate_ack_measures_the_round_trip() {
             is_congested: false,
             is_deferred,
             is_catching_up: false,
-            reads_bundles: true,
         };
         sender.transport.on_ack(sender.now + rtt, &sender.table, ack, Vec::new());
         sender.transport.peers.base_rtt(&sender.table, sender.peer)
