@@ -102,14 +102,17 @@ def one_network(context: Context) -> None:
 
 
 def nat_and_private(context: Context) -> None:
-    """The README's commands work between virtual machines, also after a crash of the first node."""
+    """The README's commands work between virtual machines, also after a restart of the first node."""
     one, two = virtual_machines(context)
     follow_readme(one, two, "10.77.0.1")
     one.wait_for_log("reaches the joining member at 10.77.0.2:7946")
-    one.member.kill()
     one.start("--name", "one")
     expect_writes(one, two, "blue")
     one.expect_identity("one", "10.77.0.1:7946")
+    # After a crash, the probes of the second node lead the first back to its address.
+    one.member.kill()
+    one.start("--name", "one")
+    wait_until(lambda: one.identity()[1] == "10.77.0.1:7946", "the first node has its address again")
 
 
 def closed_public_and_private(context: Context) -> None:
@@ -200,11 +203,29 @@ def remembered_network(context: Context) -> None:
     wait_until(lambda: "--advertise" in laptop.cli("doctor").text, "doctor names --advertise")
 
 
+def guest_comes_first(context: Context) -> None:
+    """A guest from a VPN that has left does not keep the first node from its default network."""
+    one, two, laptop = make_hosts(context, 3)
+    connect(one, two, "eth0", "10.77.0.{}/24")
+    connect(one, laptop, "wg0", "10.9.0.{}/24")
+    one.shell("ip route add default via 10.77.0.254")
+    one.start("--data-dir", one.data_dir)
+    laptop.start("--join", "10.9.0.1")
+    expect_writes(one, laptop)
+    laptop.member.stop()
+    wait_until(lambda: one.view()["live"] == 1, "the guest has left")
+    two.start("--join", "10.77.0.1")
+    expect_writes(one, two, "blue")
+
+
 def folder_keeps_its_name(context: Context) -> None:
     """A folder keeps its default name without its seeds and with a late network. An older folder keeps the old rule."""
     _, two = virtual_machines(context)
     flags = ["--data-dir", two.data_dir, "--join", "10.77.0.1"]
+    two.shell("ip addr flush dev eth1")
     two.start(*flags)
+    two.wait_for_log("waiting up to")
+    two.shell("ip addr add 10.77.0.2/24 dev eth1")
     two.expect_identity("10.77.0.2:7946", "10.77.0.2:7946")
     two.start("--data-dir", two.data_dir)
     two.expect_identity("10.77.0.2:7946", "10.0.2.15:7946")
@@ -281,6 +302,7 @@ if __name__ == "__main__":
         servers_and_their_names,
         visitors,
         remembered_network,
+        guest_comes_first,
         folder_keeps_its_name,
         interfaces_subnets_and_names,
         twins,

@@ -43,6 +43,8 @@ pub(crate) struct Context {
     pub(crate) undecryptable_at: Option<Instant>,
     /// Arrival time of the last datagram with another label.
     pub(crate) label_mismatch_at: Option<Instant>,
+    /// Whether a datagram has brought a ping for this node.
+    pub(crate) was_pinged: bool,
     /// Cause and content of the datagram that is being composed, or was composed last.
     pub(crate) datagram: Datagram,
     /// The channels whose broadcasts and messages neither delay a leave nor count as abandoned.
@@ -68,6 +70,7 @@ impl Context {
             stats: Stats::default(),
             undecryptable_at: None,
             label_mismatch_at: None,
+            was_pinged: false,
             datagram: Datagram::default(),
             exempt_from_drain: Vec::new(),
             traffic_classes: BTreeMap::new(),

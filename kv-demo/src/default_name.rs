@@ -13,7 +13,7 @@
 
 use std::fs;
 use std::io::{self, Write as _};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
@@ -29,6 +29,8 @@ const FILE: &str = "default-name";
 const VERSION: &str = "1";
 /// The files that show an earlier run of a node or a server. A watermark stays when a damaged database is moved away.
 const DATA_FILES: [&str; 4] = ["store.redb", "store.watermark", "cell.redb", "cell.watermark"];
+/// The address that VirtualBox and QEMU give to every machine. A route from there means that the real network is late.
+const VIRTUAL_NAT: Ipv4Addr = Ipv4Addr::new(10, 0, 2, 15);
 /// Time limit of one lookup of the seeds.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -63,7 +65,7 @@ impl NameSettings<'_> {
     fn choose_for_folder(&self, folder: &Path) -> Result<Option<IpAddr>, String> {
         let saved = SavedChoice::read(&folder.join(FILE))?;
         let ip = match saved {
-            // A choice counts only once a member has run under it, and the operator may have corrected the seeds since.
+            // A directory without data is new, even if a failed start has left a choice in it.
             _ if !DATA_FILES.iter().any(|name| folder.join(name).exists()) => self.follow_seeds(),
             None => None,
             Some(saved) if is_local_ip(saved.ip) => Some(saved.ip),
@@ -85,23 +87,26 @@ impl NameSettings<'_> {
     /// Waits for a route to the seeds, and returns the address at which it begins, or else that of the default route.
     fn follow_seeds(&self) -> Option<IpAddr> {
         let bound = self.bind.ip();
-        let has_seeds = self.seeds.iter().any(|seed| !matches!(seed.place, SeedPlace::Lan { .. }));
-        let routed = wait_for_network(
-            "a route to a seed, from which the default name is taken",
-            NETWORK_TIMEOUT,
-            || {
-                let ips = seed_ips(self.resolver, self.seeds, LOOKUP_TIMEOUT);
-                let source = route_to_peers(bound, ips.iter().copied()).map(|route| route.source);
-                let is_worth_waiting = if ips.is_empty() {
-                    // The name of a new cluster resolves only once its first member runs.
-                    has_seeds && !has_one_network()
-                } else {
-                    ips.iter().any(|&ip| receives(bound, ip) && !ip.to_canonical().is_loopback())
-                };
-                (source.is_some() || !is_worth_waiting).then_some(source)
-            },
-        );
-        routed.flatten().or_else(|| own_address(bound))
+        let mut route = None;
+        let awaited = "the address of a seed and a route to it, which give the default name; --name skips this wait";
+        wait_for_network(awaited, NETWORK_TIMEOUT, || {
+            let ips = seed_ips(self.resolver, self.seeds, LOOKUP_TIMEOUT);
+            route = route_to_peers(bound, ips.iter().copied());
+            let is_worth_waiting = match route {
+                Some(route) => route.is_default && route.source == VIRTUAL_NAT,
+                // A seed's DNS name may resolve only once a member runs. With one network, its address would not matter.
+                None if ips.is_empty() => {
+                    !has_one_network()
+                        && self
+                            .seeds
+                            .iter()
+                            .any(|seed| !matches!(seed.place, SeedPlace::Lan { .. }))
+                }
+                None => ips.iter().any(|&ip| receives(bound, ip) && !is_local_ip(ip)),
+            };
+            (!is_worth_waiting).then_some(())
+        });
+        route.map(|route| route.source).or_else(|| own_address(bound))
     }
 
     /// Waits for a saved address that was not on the default route, or for a new address that has replaced it.

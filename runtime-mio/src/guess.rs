@@ -6,10 +6,11 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use rumormill::{Instant, Node, StreamId, StreamInput};
+use rumormill::{Instant, MemberState, Node, StreamId, StreamInput};
 
 use crate::host_network::{
-    is_container_bridge, is_local_ip, is_reachable, receives, route_to_peers, source_towards,
+    is_container_bridge, is_local_ip, is_reachable, own_address, receives, route_to_peers,
+    source_towards,
 };
 use crate::socket::canonical;
 
@@ -37,16 +38,33 @@ impl AddressGuess {
     ) -> Option<SocketAddr> {
         let bound = self.bound?;
         let saved = self.saved_peers.iter().filter(|&&peer| !is_local_visitor(peer, node));
-        let route = route_to_peers(bound, seeds)
-            .or_else(|| route_to_peers(bound, saved.map(SocketAddr::ip)))?;
+        // One laptop on a VPN must not draw the node away from the saved peers that its present address serves.
+        let is_served =
+            saved.clone().any(|peer| source_towards(peer.ip()) == Some(node.local().addr.ip()));
+        let route = match route_to_peers(bound, seeds) {
+            None if !is_served => route_to_peers(bound, saved.map(SocketAddr::ip))?,
+            route => route?,
+        };
         switch_to(route.source, node, "its seeds or its former members")
     }
 
-    /// Handles the local address of an outgoing connection. Call this before the node learns that the stream is open.
-    pub fn on_connected(&self, node: &mut Node, now: Instant, source: SocketAddr) {
-        if self.bound.is_some_and(|bound| receives(bound, source.ip()))
-            && let Some(addr) = address_by(source, node)
-        {
+    /// Handles a connection from `source` to `peer`. Call this before the node learns that the stream is open.
+    pub fn on_connected(
+        &self,
+        node: &mut Node,
+        now: Instant,
+        source: SocketAddr,
+        peer: SocketAddr,
+    ) {
+        if !self.bound.is_some_and(|bound| receives(bound, source.ip())) {
+            return;
+        }
+        // A peer on this host decides only if it is a seed, or if the host has lost the present address.
+        let is_visit = node.live_members() == 1
+            && node.seeds_waiting() == 0
+            && is_local_visitor(peer, node)
+            && is_local_ip(node.local().addr.ip());
+        if !is_visit && let Some(addr) = address_by(source, node) {
             node.set_addr(now, addr);
         }
     }
@@ -59,7 +77,13 @@ impl AddressGuess {
         stream: StreamId,
         input: StreamInput<'_>,
     ) {
-        let correct_addr = |node: &Node, source, joiner| self.addr_for_joiner(node, source, joiner);
+        let correct_addr = |node: &Node, source, joiner, listed: Option<SocketAddr>| match listed {
+            // The peer has not noticed a restart, and accepts no new address while the old one answers.
+            Some(addr) if self.listens_at(node, addr) => {
+                switch_to(addr.ip(), node, "its former members")
+            }
+            _ => self.addr_for_joiner(node, source, joiner),
+        };
         // Errors can be ignored. Either the node has already closed the stream, or the bytes were malformed, in which
         // case the node counts them and closes the stream itself.
         let _ = node.handle_stream_with(now, stream, input, &correct_addr);
@@ -68,15 +92,25 @@ impl AddressGuess {
     /// Passes a datagram to the node.
     pub fn handle_packet(&self, node: &mut Node, now: Instant, from: SocketAddr, packet: &[u8]) {
         let may_change = self.bound.is_some() && node.live_members() == 1;
+        let was_pinged = node.was_pinged();
         // The node counts invalid packets itself, so the error can be ignored.
         let _ = node.handle_packet(now, from, packet);
-        // After a restart, gossip for the previous run can introduce the first peer before anybody opens a stream.
-        if may_change && node.live_members() > 1 {
-            let peer = node.members().live().find(|member| member.name != node.local().name);
-            if let Some(addr) = peer.and_then(|peer| self.addr_for_joiner(node, from, peer.addr)) {
-                node.set_addr(now, addr);
-            }
+        // The peers of the previous run still send to its address. A restarted node must return to that address before it
+        // answers, because the peers would take a second address that works for a second node with the same name.
+        let is_first_contact = || node.live_members() > 1 || node.was_pinged() && !was_pinged;
+        if may_change
+            && is_first_contact()
+            && let Some(addr) = self.addr_for_joiner(node, from, from)
+        {
+            node.set_addr(now, addr);
         }
+    }
+
+    /// Returns whether a node that guesses its address can be reached at `addr`, and may advertise it.
+    fn listens_at(&self, node: &Node, addr: SocketAddr) -> bool {
+        self.bound.is_some_and(|bound| receives(bound, addr.ip()))
+            && addr.port() == node.local().addr.port()
+            && source_towards(addr.ip()) == Some(addr.ip())
     }
 
     /// Returns the address to which a lone node switches for a peer that sends from `source` and advertises `joiner`.
@@ -101,9 +135,16 @@ impl AddressGuess {
                 && source_towards(peer.ip()) != Some(ip)
                 && !is_local_visitor(peer, node)
         };
-        if let Some(peer) =
-            node.remembered_addrs().chain(self.saved_peers.iter().copied()).find(is_elsewhere)
-        {
+        let mut known: Vec<_> =
+            node.remembered_addrs().chain(self.saved_peers.iter().copied()).collect();
+        // A member that has left may be restarting. But it may also have been a guest, so it cannot keep the node from
+        // returning to the default route.
+        if own_address(bound) != Some(ip) {
+            known.extend(
+                node.members().filter(|it| it.state == MemberState::Left).map(|it| it.addr),
+            );
+        }
+        if let Some(peer) = known.into_iter().find(is_elsewhere) {
             tracing::info!(%joiner, %peer, "keeping the advertised address, because a known peer is on another network than the joiner");
             return None;
         }
@@ -131,10 +172,6 @@ pub fn address_by(source: SocketAddr, node: &Node) -> Option<SocketAddr> {
     let (source, own) = (canonical(source).ip(), node.local().addr);
     let is_fine = node.live_members() > 1 && is_local_ip(own.ip());
     if is_fine || source == own.ip() || !is_reachable(source) {
-        return None;
-    }
-    // Without a pending seed, a connection into a local container only searches for a former visitor.
-    if node.seeds_waiting() == 0 && is_container_bridge(source) {
         return None;
     }
     switch_to(source, node, "other members")

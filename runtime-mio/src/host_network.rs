@@ -164,6 +164,10 @@ pub fn route_to_peers(bound: IpAddr, peers: impl IntoIterator<Item = IpAddr>) ->
     let peers =
         peers.into_iter().map(|peer| peer.to_canonical()).filter(|&peer| receives(bound, peer));
     let routes = peers.filter_map(|peer| {
+        // A single local address is usually a floating or a service address, which other hosts have at other times.
+        if addresses.iter().any(|address| address.net == peer.into()) {
+            return None;
+        }
         let source = source_towards(peer)?;
         let is_on_link = addresses.iter().any(|address| address.net.contains(&peer));
         Some(PeerRoute { source, is_default: !is_on_link && route_source(peer) == Some(source) })

@@ -85,8 +85,13 @@ impl AddressSelector {
         let mut selected = Err(Mismatch::NoAddress);
         wait_for_network(&format!("an address of {}", self.place), timeout, || {
             selected = self.select(&usable_addresses(), prefers_v6);
-            // Only a missing address can be the fault of a late network.
-            (!matches!(selected, Err(Mismatch::NoAddress | Mismatch::UnknownHost(_)))).then_some(())
+            match selected {
+                // An interface often gets its IPv6 address some seconds before DHCP has answered.
+                Ok(ip) if ip.is_ipv6() && !prefers_v6 && has_interface(&self.place) => None,
+                Err(Mismatch::NoAddress | Mismatch::UnknownHost(_)) => None,
+                // The other mismatches cannot be the fault of a late network.
+                _ => Some(()),
+            }
         });
         let ip = selected.map_err(|mismatch| self.explain(mismatch))?;
         Ok(SocketAddr::new(ip, self.port.unwrap_or(default_port)))

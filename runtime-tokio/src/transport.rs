@@ -209,7 +209,7 @@ impl Port {
                         streams::disable_nagle(tcp);
                         if let Ok(source) = tcp.local_addr() {
                             shared.call(|state, now| {
-                                state.guess.on_connected(&mut state.node, now, source);
+                                state.guess.on_connected(&mut state.node, now, source, to);
                             });
                         }
                     };

@@ -235,7 +235,7 @@ impl Membership {
     }
 
     /// Yields `(has_our_name, address)` for each live member in `list`.
-    fn live_addrs(
+    pub(super) fn live_addrs(
         &self,
         cx: &Context,
         list: &PushPull<'_>,
@@ -248,7 +248,7 @@ impl Membership {
         })
     }
 
-    fn addr_of_own_name(&self, cx: &Context, list: &PushPull<'_>) -> Option<SocketAddr> {
+    pub(crate) fn addr_of_own_name(&self, cx: &Context, list: &PushPull<'_>) -> Option<SocketAddr> {
         self.live_addrs(cx, list).find(|&(is_ours, _)| is_ours).map(|(_, addr)| addr)
     }
 

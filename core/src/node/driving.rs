@@ -59,14 +59,15 @@ impl Node {
         stream: StreamId,
         input: StreamInput<'_>,
     ) -> Result<(), StreamError> {
-        self.handle_stream_with(now, stream, input, &|_, _, _| None)
+        self.handle_stream_with(now, stream, input, &|_, _, _, _| None)
     }
 
     /// Like [`handle_stream`](Self::handle_stream), for a runtime that has only guessed this node's address.
     ///
-    /// If the node is alone and a peer starts a push/pull, `correct_addr` gets the source of the stream and the peer's
-    /// advertised address. The node advertises the returned address already in its answer. A later
-    /// [`set_addr`](Self::set_addr) would take effect only after the peer has found the wrong address dead.
+    /// If the node is alone and a peer starts a push/pull, `correct_addr` gets the source of the stream, the peer's
+    /// address, and the address at which the peer lists this node as live. The node advertises the returned address
+    /// already in its answer. A later [`set_addr`](Self::set_addr) would take effect only after the peer has found the
+    /// wrong address dead.
     ///
     /// # Errors
     ///

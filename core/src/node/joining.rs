@@ -72,10 +72,17 @@ impl Node {
         self.membership.seek_member(&mut self.cx, &mut self.streams, name, addr);
     }
 
-    /// Iterates over the addresses at which this node knows or expects a peer. An address may appear several times.
+    /// Iterates over the addresses of the seeds, and of the peers that have not left. An address may appear several times.
     #[doc(hidden)]
     pub fn remembered_addrs(&self) -> impl Iterator<Item = SocketAddr> {
         self.membership.remembered_addrs()
+    }
+
+    /// Returns whether a datagram has brought a ping for this node, which shows that some peer lists the node.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn was_pinged(&self) -> bool {
+        self.cx.was_pinged
     }
 
     /// Returns whether the members have had this node's name at another address, and none is known to have accepted the

@@ -13,9 +13,9 @@ use crate::wire::session::Hello;
 use crate::wire::stream::{StreamError, StreamMessage};
 use crate::wire::user::UserMessage;
 
-/// The runtime's choice of this node's address, given the source and the advertised address of the first peer.
+/// The runtime's choice of this node's address. [`Node::handle_stream_with`] describes the arguments.
 pub(super) type AddrCorrection<'a> =
-    &'a dyn Fn(&Node, SocketAddr, SocketAddr) -> Option<SocketAddr>;
+    &'a dyn Fn(&Node, SocketAddr, SocketAddr, Option<SocketAddr>) -> Option<SocketAddr>;
 
 impl Node {
     pub(super) fn on_stream(
@@ -65,7 +65,12 @@ impl Node {
             self.membership.on_stream_answered(&mut self.cx, peer);
         } else if let StreamMessage::PushPull(list) = &message
             && let Some(advertised) = self.membership.find_first_peer(&self.cx, peer, list)
-            && let Some(addr) = correct_addr(self, peer, advertised)
+            && let Some(addr) = correct_addr(
+                self,
+                peer,
+                advertised,
+                self.membership.addr_of_own_name(&self.cx, list),
+            )
         {
             self.membership.set_addr(&mut self.cx, addr);
         }

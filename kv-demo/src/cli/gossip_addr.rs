@@ -57,6 +57,7 @@ impl GossipAddr {
 pub(super) struct AddrLookup {
     /// Whether a missing address is awaited. Somebody who runs `--check` or a chat gets the error at once.
     pub(super) waits: bool,
+    /// Whether IPv6 is chosen from an interface or a host name that has both families.
     pub(super) prefers_v6: bool,
 }
 

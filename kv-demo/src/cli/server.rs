@@ -1,7 +1,7 @@
 //! Flags that `node` and `cell` share, and that each converts into its own setup. A new one that needs no conversion
 //! belongs in [`ServerOptions`].
 
-use std::net::{Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
 use clap::Args;
@@ -84,14 +84,18 @@ impl ServerArgs {
         waits: bool,
     ) -> Result<(SocketAddr, Option<SocketAddr>), GossipAddrError> {
         let everywhere = kv_config::everywhere(&self.seeds());
-        let mut lookup = AddrLookup { waits, prefers_v6: everywhere.is_ipv6() };
+        // While DHCP is late, the host seems to have only IPv6, but a seed still shows the family of the cluster.
+        let has_v4_seed =
+            self.seeds().iter().filter_map(Seed::host).any(|host| host.parse::<Ipv4Addr>().is_ok());
+        let mut lookup = AddrLookup { waits, prefers_v6: everywhere.is_ipv6() && !has_v4_seed };
         let bind = lookup.resolve("--bind", self.bind.as_ref())?.or(file_bind);
-        lookup.prefers_v6 = bind.unwrap_or(everywhere).is_ipv6();
+        let binds_v6 = bind.unwrap_or(everywhere).is_ipv6();
+        lookup.prefers_v6 = binds_v6 && !has_v4_seed;
         let advertise = lookup.resolve("--advertise", self.advertise.as_ref())?;
-        // The operator has not seen the family of a selected address, and nobody could reach it on a socket for IPv4.
+        // `--advertise wg0` may give an IPv6 address, at which nobody could reach a socket on 0.0.0.0.
         let is_selected = self.advertise.as_ref().is_some_and(GossipAddr::needs_lookup);
         match advertise {
-            Some(addr) if is_selected && addr.is_ipv6() && !lookup.prefers_v6 => match bind {
+            Some(addr) if is_selected && addr.is_ipv6() && !binds_v6 => match bind {
                 Some(_) => Err(GossipAddrError::OtherFamily(addr)),
                 None => Ok(((Ipv6Addr::UNSPECIFIED, everywhere.port()).into(), advertise)),
             },

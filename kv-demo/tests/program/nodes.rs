@@ -302,8 +302,8 @@ fn two_nodes_of_one_name_both_say_so() {
     }
 }
 
-/// In a network namespace of its own, without a default route: only the route to its seed tells `b` which of two
-/// addresses the others need.
+/// In a network namespace of its own, without a default route: `b` can only guess which of two addresses
+/// others need, until it has reached its seed.
 #[test]
 #[cfg(target_os = "linux")]
 #[ignore = "needs unshare and ip"]
@@ -322,7 +322,7 @@ fn a_host_without_a_default_route_advertises_the_address_that_leads_to_its_seed(
     let node = "exec \"$0\" node --bind 0.0.0.0:7947 --name b --join 10.9.0.1:7946";
     let script = format!("{HOST}; {seed} {node}");
     let b = Node::spawn(&dir, "b", own_network().arg(script).arg(binary().get_program()));
-    assert_eq!(b.gossip.to_string(), "10.9.0.1:7947");
+    assert_eq!(b.gossip.to_string(), "10.8.0.1:7947");
     wait_for("the seed's network is found", || {
         let log = b.log();
         let followed =

@@ -161,8 +161,10 @@ impl<S: DatagramSocket> NodeIo<S> {
         let Some(connection) = self.connections.get_mut(&stream) else { return };
         match connection.advance() {
             Progress::Connected => {
-                if let Ok(source) = connection.socket().local_addr() {
-                    self.guess.on_connected(&mut self.node, common.clock.now(), source);
+                if let Ok(source) = connection.socket().local_addr()
+                    && let Ok(peer) = connection.socket().peer_addr()
+                {
+                    self.guess.on_connected(&mut self.node, common.clock.now(), source, peer);
                 }
                 self.handle_stream_input(common, stream, StreamInput::Connected);
             }

@@ -55,6 +55,7 @@ impl Membership {
             cx.stats.pings_for_others += 1;
             return;
         }
+        cx.was_pinged = true;
         let to = self.reply_address(from, &ping.source);
         let asker = self.find_asker(to);
         if self.may_answer(cx, asker.member, ping.seq, answers) {

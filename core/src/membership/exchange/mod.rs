@@ -120,9 +120,12 @@ impl Membership {
         self.healer.forget_addr(seed);
     }
 
-    /// Iterates over the addresses of the other members in any state, of the seeds, and of the lost peers.
+    /// Iterates over the addresses of the other members that have not left, of the seeds, and of the lost peers.
     pub(crate) fn remembered_addrs(&self) -> impl Iterator<Item = SocketAddr> {
-        let others = self.table.iter().filter(|&(id, _)| id != self.me.id);
+        let others = self
+            .table
+            .iter()
+            .filter(|&(id, record)| id != self.me.id && record.state != MemberState::Left);
         others.map(|(_, record)| record.addr.socket_addr()).chain(self.healer.addrs())
     }
 

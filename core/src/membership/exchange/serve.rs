@@ -10,7 +10,7 @@ use crate::membership::Membership;
 use crate::membership::push_pull::versions_agree;
 use crate::streams::Streams;
 use crate::wire::encoded;
-use crate::wire::message::{Ack, NodeAddr, Ping, WireState};
+use crate::wire::message::{Ack, Ping};
 use crate::wire::stream::{PushPull, StreamError};
 
 /// The error text that a peer receives if its merge is refused.
@@ -49,7 +49,7 @@ impl Membership {
         streams.write_answer(cx, id, encoded(|bytes| ack.encode(bytes)))
     }
 
-    /// Returns the advertised address of the peer that has sent `list` from `source`, if this node is still alone.
+    /// Returns the address of the peer that has sent `list` from `source`, if this node is still alone.
     pub(crate) fn find_first_peer(
         &self,
         cx: &Context,
@@ -59,14 +59,14 @@ impl Membership {
         if self.table.live() > 1 || !versions_agree(&self.table, list.nodes()) {
             return None;
         }
+        // A peer that is not joining lists this node already, and its source shows the network on which it does.
+        if !list.join {
+            return Some(source);
+        }
         // A list does not mark its sender. If no member has the source's address, we take the first record, which is
         // the sender's own in Rumormill's lists.
-        list.nodes()
-            .filter(|node| {
-                node.state == WireState::ALIVE && *node.alive.node != *self.me.name.as_bytes()
-            })
-            .filter_map(|node| NodeAddr::from_wire(&node.alive.addr, node.alive.port))
-            .map(|addr| addr.socket_addr())
+        self.live_addrs(cx, list)
+            .filter_map(|(is_ours, addr)| (!is_ours).then_some(addr))
             .filter(|addr| cx.params.allows(addr.ip()))
             .min_by_key(|addr| addr.ip() != source.ip())
     }

@@ -467,7 +467,13 @@ impl KvApp {
 
     // ── Loop callbacks ──────────────────────────────────────────────────────────────────────────
 
-    pub(super) fn on_event(&mut self, node: &mut Node, time: Time, event: Event) {
+    pub(super) fn on_event(&mut self, node: &mut Node, time: Time, mut event: Event) {
+        // The event of the node's own start is older than the first correction of a guessed address.
+        if let Fact::Joined { name, addr, .. } = &mut event.fact
+            && name == node.local().name
+        {
+            *addr = node.local().addr;
+        }
         // Already reported as `NameTaken`.
         if let Fact::Conflict { name, .. } = &event.fact
             && self.name_conflicts.is_name_taken()

@@ -92,7 +92,12 @@ impl Roster {
     ///
     /// The operator has then pointed the node at another cell. Servers admit every node, so a search would merge the two.
     pub(super) fn set_seeds(&mut self, seeds: BTreeSet<String>) {
-        if !seeds.is_empty() && self.seeds.as_ref().is_some_and(|saved| saved.is_disjoint(&seeds)) {
+        if !seeds.is_empty()
+            && self
+                .seeds
+                .as_ref()
+                .is_some_and(|saved| !saved.is_empty() && saved.is_disjoint(&seeds))
+        {
             let before = self.entries.len();
             self.entries.retain(|_, entry| entry.kind != EntryKind::Server);
             if self.entries.len() < before {
@@ -112,9 +117,12 @@ impl Roster {
             .map(|(name, _)| name)
     }
 
-    /// Iterates over the addresses of the saved members.
+    /// Iterates over the addresses of the saved members that have not left.
     pub(super) fn addrs(&self) -> impl Iterator<Item = SocketAddr> {
-        self.entries.values().map(|entry| entry.addr)
+        self.entries
+            .values()
+            .filter(|entry| entry.kind != EntryKind::Departed)
+            .map(|entry| entry.addr)
     }
 
     /// Drops an absent member. Returns whether the roster had such a member.
@@ -334,7 +342,8 @@ mod tests {
         let (names, saved) = restart(&with_server, &["x", "y"]);
         assert_eq!(names, "bs", "a roster without seeds counts as unchanged");
         assert_eq!(restart(&saved, &["y", "z"]).0, "bs");
-        assert_eq!(restart(&saved, &[]).0, "bs");
+        let (names, seedless) = restart(&saved, &[]);
+        assert_eq!((&*names, &*restart(&seedless, &["z"]).0), ("bs", "bs"));
         let (names, saved) = restart(&saved, &["z"]);
         assert_eq!((&*names, &*restart(&saved, &["z"]).0), ("b", "b"));
     }
