@@ -21,6 +21,7 @@ struct Content {
     ballot: Bytes,
     copy_id: Option<String>,
     is_closed: bool,
+    was_opened: bool,
 }
 
 #[derive(Debug, Default)]
@@ -39,9 +40,10 @@ pub(super) struct MemoryDisk(Rc<RefCell<DiskState>>);
 impl MemoryDisk {
     pub(super) fn open(&self) -> OpenedDisk {
         let state = &mut *self.0.borrow_mut();
-        let Content { records, known, members, roster, ballot, copy_id, is_closed } =
+        let Content { records, known, members, roster, ballot, copy_id, is_closed, .. } =
             state.durable.clone();
         (state.unsynced, state.written, state.durable.is_closed) = (None, 0, false);
+        state.durable.was_opened = true;
         let saved = Saved {
             known,
             records: records.into_values().collect(),
@@ -50,6 +52,16 @@ impl MemoryDisk {
             ballot,
         };
         OpenedDisk { disk: Box::new(self.clone()), saved, roster, copy_id }
+    }
+
+    pub(super) fn was_opened(&self) -> bool {
+        self.0.borrow().durable.was_opened
+    }
+
+    /// Returns a block-level image, which keeps the creation time of the file and so cannot be recognised as a copy.
+    pub(super) fn take_image(&self) -> Self {
+        let durable = self.0.borrow().durable.clone();
+        Self(Rc::new(RefCell::new(DiskState { durable, ..DiskState::default() })))
     }
 
     pub(super) fn needs_sync(&self) -> bool {

@@ -1,6 +1,5 @@
-//! The machines of a story, with their configuration and their network.
+//! Starts the machines of a story, and runs the network and the pool of addresses that all its clusters share.
 
-use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -9,116 +8,37 @@ use std::time::Duration;
 use kv_config::member_role::CELL;
 use kv_config::resolve::Resolver;
 use kv_config::settings::Settings;
-use kv_config::{Mode, Overrides, Preset};
+use kv_config::{Mode, Overrides};
 use rumormill::{Instant, Key, NodeName};
-use rumormill_group::election::Algorithm;
 use rumormill_mio::{HostName, SeedNames};
 use rumormill_sim::{Chance, Clock, Latency, Link, Network, ProcessId, Ratio, Spawn, World};
-use tokio::sync::oneshot;
 
+use super::cluster::{Cluster, Fault, Machine, Plan, Run, Seeds};
 use super::disk::MemoryDisk;
+use super::exemptions::{Boot, Exemptions};
 use super::process::{Process, virtual_time};
+use super::separation::Wiretap;
 use crate::node::app::{AppSettings, KvApp};
 use crate::node::command::Command;
 use crate::node::election::Candidacy;
-use crate::node::leave::LeaveReport;
 use crate::node::restore::{RandomSeeds, restore};
 use crate::node::setup::{ExtraSettings, NodeSetup, Storage};
 use crate::node::snapshot::NodeSnapshot;
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 
-/// The way in which the nodes find each other.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Seeds {
-    /// Each node starts with the addresses that all machines have at that time.
-    Addresses,
-    /// The only seed is a server, which has no store.
-    Server,
-    /// A name lists all running nodes.
-    RunningNodes,
-    /// A name lists only the ready nodes.
-    ReadyNodes,
-    /// There are no seeds, and the operator runs `kv-demo join` for each new machine.
-    Once,
-    /// Like `Once`, but the nodes still have a seed whose machine is gone.
-    Retired,
-}
-
-/// The settings that hold for a whole story.
-#[derive(Clone, Debug)]
-pub(super) struct Plan {
-    pub(super) size: usize,
-    pub(super) seeds: Seeds,
-    pub(super) has_server: bool,
-    pub(super) has_key: bool,
-    pub(super) preset: Preset,
-    /// The probability that a machine has a disk.
-    pub(super) disks: Ratio,
-    pub(super) election: Option<Algorithm>,
-    pub(super) latency: Duration,
-    pub(super) sync_takes: Duration,
-}
-
-/// A fault of the network or of a machine. The numbers are indexes of machines.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fault {
-    SwitchDown,
-    CutOff(usize),
-    NoRoute(usize, usize),
-    UdpBlocked(usize),
-    Paused(usize),
-}
-
-#[derive(Debug)]
-pub(super) struct Machine {
-    pub(super) name: NodeName,
-    pub(super) addr: SocketAddr,
-    pub(super) disk: Option<MemoryDisk>,
-    pub(super) moved_store: Option<String>,
-    /// Whether the machine's name, address or disk has changed since the cluster was last whole.
-    pub(super) is_new: bool,
-    pub(super) is_removed: bool,
-    pub(super) run: Option<Run>,
-}
-
-/// The records about a running node.
-#[derive(Debug)]
-pub(super) struct Run {
-    pub(super) id: ProcessId,
-    pub(super) started_at: Instant,
-    pub(super) was_ready: bool,
-    pub(super) leave: Option<LeaveRequest>,
-}
-
-#[derive(Debug)]
-pub(super) struct LeaveRequest {
-    pub(super) at: Instant,
-    pub(super) decommissions: bool,
-    /// The keys that the node had when it was told to leave.
-    pub(super) keys: Vec<String>,
-    pub(super) report: oneshot::Receiver<LeaveReport>,
-}
-
 pub(super) struct Fleet {
-    pub(super) world: World<Process>,
+    pub(super) world: World<Process, Wiretap>,
     pub(super) chance: Chance,
-    pub(super) plan: Plan,
-    pub(super) machines: Vec<Machine>,
-    pub(super) server: Option<ProcessId>,
-    /// The addresses behind the name of the seeds.
-    pub(super) listed: Arc<Mutex<Vec<SocketAddr>>>,
+    /// The cluster on which the operator works. Faults and indexes of machines refer to this cluster.
+    pub(super) cluster: Cluster,
+    /// The clusters that keep running meanwhile. Each clone and each stranger counts as a cluster of its own.
+    pub(super) others: Vec<Cluster>,
+    pub(super) exemptions: Exemptions,
+    /// The addresses that machines have given up, and that any cluster may get next.
+    pub(super) free_addrs: Vec<SocketAddr>,
     /// The present fault and its end.
     pub(super) fault: Option<(Fault, Instant)>,
-    /// The faults since `whole_at`, the last time at which the cluster had recovered.
-    pub(super) recent_faults: Vec<Fault>,
-    pub(super) whole_at: Instant,
-    /// The acknowledged keys, without those that a crash or a reported loss has taken.
-    pub(super) keys: BTreeSet<String>,
-    /// The keys that all nodes had at `whole_at`.
-    pub(super) settled_keys: BTreeSet<String>,
-    /// The last time at which a leave has reported a loss.
-    pub(super) loss_reported_at: Option<Instant>,
     pub(super) story: Vec<String>,
     last_number: u16,
 }
@@ -130,37 +50,37 @@ impl Fleet {
             jitter: plan.latency / 2,
             ..Network::default()
         };
-        let mut fleet = Self {
-            world: World::new(seed, network),
+        Self {
+            world: World::watched(seed, network, Wiretap::default()),
             chance,
-            story: vec![format!("{plan:?}")],
-            plan,
-            machines: Vec::new(),
-            server: None,
-            listed: Arc::default(),
+            cluster: Cluster::new(0, plan),
+            others: Vec::new(),
+            exemptions: Exemptions::default(),
+            free_addrs: Vec::new(),
             fault: None,
-            recent_faults: Vec::new(),
-            whole_at: Instant::ZERO,
-            keys: BTreeSet::new(),
-            settled_keys: BTreeSet::new(),
-            loss_reported_at: None,
+            story: Vec::new(),
             last_number: 0,
-        };
-        if fleet.plan.has_server {
-            let addr = fleet.new_addr();
-            let id = fleet.spawn(NodeName::new("server").unwrap(), &fleet.setup(addr));
-            fleet
-                .world
-                .call(id, |ctl, _| ctl.call(|node, now| node.set_tags(now, [(CELL, "1")])))
-                .unwrap();
-            fleet.server = Some(id);
         }
-        fleet
+    }
+
+    /// Adds a cluster without machines, and returns its position in `others`.
+    pub(super) fn add_cluster(&mut self, plan: Plan) -> usize {
+        self.others.push(Cluster::new(self.others.len() + 1, plan));
+        self.others.len() - 1
+    }
+
+    /// Lets the operator work on the cluster at a position in `others`. No fault may be present.
+    pub(super) fn visit<T>(&mut self, position: usize, work: impl FnOnce(&mut Self) -> T) -> T {
+        assert!(self.fault.is_none(), "the fault would move to the other cluster");
+        core::mem::swap(&mut self.cluster, &mut self.others[position]);
+        let outcome = work(self);
+        core::mem::swap(&mut self.cluster, &mut self.others[position]);
+        outcome
     }
 
     pub(super) fn note(&mut self, what: impl Display) {
-        self.story
-            .push(format!("{:>9.2?} {what}", self.world.now().saturating_since(Instant::ZERO)));
+        let time = self.world.now().saturating_since(Instant::ZERO);
+        self.story.push(format!("{time:>9.2?} cluster {}: {what}", self.cluster.number));
     }
 
     pub(super) const fn next_number(&mut self) -> u16 {
@@ -168,38 +88,54 @@ impl Fleet {
         self.last_number
     }
 
-    pub(super) fn new_addr(&mut self) -> SocketAddr {
+    fn new_addr(&mut self) -> SocketAddr {
         let [high, low] = self.next_number().to_be_bytes();
         SocketAddr::from(([10, 0, high, low], 7_946))
     }
 
-    pub(super) fn new_name(&mut self) -> NodeName {
-        NodeName::new(format!("n{}", self.next_number())).unwrap()
+    /// Takes an address from the pool, which prefers those that have been used before.
+    pub(super) fn draw_addr(&mut self) -> SocketAddr {
+        if self.free_addrs.is_empty() || self.chance.happens(Ratio::percent(20)) {
+            return self.new_addr();
+        }
+        self.free_addrs.swap_remove(self.chance.index_below(self.free_addrs.len()))
+    }
+
+    /// Discards a stopped machine with its disk, and returns its address to the pool.
+    pub(super) fn remove_machine(&mut self, index: usize) {
+        self.note(format_args!("machine {index} is removed"));
+        let machine = &mut self.cluster.machines[index];
+        (machine.disk, machine.is_removed) = (None, true);
+        self.free_addrs.push(machine.addr);
     }
 
     pub(super) fn add_machine(&mut self) -> usize {
-        let (name, addr) = (self.new_name(), self.new_addr());
-        let disk = self.chance.happens(self.plan.disks).then(MemoryDisk::default);
-        self.machines.push(Machine {
+        let (name, addr) = (self.cluster.new_name(), self.draw_addr());
+        let disk = self.chance.happens(self.cluster.plan.disks).then(MemoryDisk::default);
+        self.cluster.machines.push(Machine {
             name,
             addr,
             disk,
             moved_store: None,
             is_new: true,
+            needs_join: true,
             is_removed: false,
             run: None,
         });
-        self.machines.len() - 1
+        self.cluster.machines.len() - 1
     }
 
     /// Returns the indexes of the machines on which a node runs.
     pub(super) fn running(&self) -> Vec<usize> {
-        (0..self.machines.len()).filter(|&index| self.snapshot(index).is_some()).collect()
+        (0..self.cluster.machines.len()).filter(|&index| self.snapshot(index).is_some()).collect()
     }
 
     /// Returns the view from which a running node answers its clients.
     pub(super) fn snapshot(&self, index: usize) -> Option<NodeSnapshot<'_>> {
-        let id = self.machines[index].run.as_ref()?.id;
+        self.process_snapshot(self.cluster.machines[index].run.as_ref()?.id)
+    }
+
+    pub(super) fn process_snapshot(&self, id: ProcessId) -> Option<NodeSnapshot<'_>> {
         Some(
             self.world
                 .app(id)?
@@ -214,13 +150,15 @@ impl Fleet {
     }
 
     pub(super) fn command(&mut self, index: usize, command: Command) {
-        let id = self.machines[index].run.as_ref().unwrap().id;
+        let id = self.cluster.machines[index].run.as_ref().unwrap().id;
         self.world.call(id, |ctl, process| process.command(ctl, command));
     }
 
     fn setup(&self, bind: SocketAddr) -> NodeSetup {
-        let mut settings = Settings::new(self.plan.preset, Mode::Matching, Overrides::default());
-        if self.plan.has_key {
+        let mut settings =
+            Settings::new(self.cluster.plan.preset, Mode::Matching, Overrides::default());
+        settings.wire.label = self.cluster.plan.label.into();
+        if self.cluster.plan.has_key {
             settings.wire.keyring.install(Key::new(&[7; 16]).unwrap()).unwrap();
         }
         NodeSetup {
@@ -235,60 +173,76 @@ impl Fleet {
             key_file: None,
             hints: Vec::new(),
             election: self
+                .cluster
                 .plan
                 .election
                 .clone()
-                .map(|algorithm| Candidacy { algorithm, expected: self.plan.size }),
+                .map(|algorithm| Candidacy { algorithm, expected: self.cluster.plan.size }),
         }
     }
 
-    fn spawn(&mut self, name: NodeName, setup: &NodeSetup) -> ProcessId {
+    fn spawn(&mut self, boot: Boot, setup: &NodeSetup) -> ProcessId {
         let params = setup.params(&ExtraSettings::default().server).unwrap();
         // The simulator reserves an address even for a process that is down.
         if let Some(former) = self.world.ids().find(|&id| self.world.addr(id) == setup.bind) {
             let unused = self.new_addr();
             self.world.renumber(former, unused);
         }
-        let Some(id) = self.world.ids().find(|&id| *self.world.name(id) == name) else {
-            return self.world.spawn(
-                Spawn { name, addr: setup.bind, params, clock: Clock::default() },
-                Process::default(),
-            );
+        let (name, addr) = (boot.name.clone(), boot.addr);
+        self.cluster.identities.push((name.clone(), addr));
+        let id = if let Some(&id) = self.cluster.processes.get(&name) {
+            if self.world.addr(id) != addr {
+                // Unlike `restart_at`, this drops the connections to the former address that wait behind a cut link.
+                self.world.renumber(id, addr);
+            }
+            self.world.restart(id, params, Process::default());
+            id
+        } else {
+            let spawn = Spawn { name: name.clone(), addr, params, clock: Clock::default() };
+            self.world.spawn(spawn, Process::default())
         };
-        self.world.restart_at(id, setup.bind, params, Process::default());
+        self.cluster.processes.insert(name, id);
+        self.exemptions.on_start(id, boot);
         id
     }
 
-    /// Starts a member of a cluster with another label at an address that our cluster has given up.
-    pub(super) fn start_stranger(&mut self, addr: SocketAddr) {
-        let mut setup = self.setup(addr);
-        setup.settings.wire.label = b"other".to_vec();
-        let name = self.new_name();
-        self.note(format_args!("the stranger {name} starts at {addr}"));
-        self.spawn(name, &setup);
+    /// Starts the cluster's server, which is a member without a store.
+    pub(super) fn start_server(&mut self) {
+        let (name, addr) = (NodeName::new("server").unwrap(), self.draw_addr());
+        self.note(format_args!("the server starts at {addr}"));
+        let id =
+            self.spawn(Boot::new(&self.cluster, name, addr, self.world.now()), &self.setup(addr));
+        self.cluster.server = Some(id);
+        self.apply_fault();
+        self.world
+            .call(id, |ctl, _| ctl.call(|node, now| node.set_tags(now, [(CELL, "1")])))
+            .unwrap();
     }
 
     /// Returns the addresses of all machines, including that of the server.
     pub(super) fn addresses(&self) -> Vec<SocketAddr> {
-        let nodes = self.machines.iter().filter(|it| !it.is_removed).map(|it| it.addr);
-        nodes.chain(self.server.map(|id| self.world.addr(id))).collect()
+        let server = self.cluster.server.map(|id| self.world.addr(id));
+        let nodes = self.cluster.machines.iter().filter(|it| !it.is_removed).map(|it| it.addr);
+        nodes.chain(server).collect()
     }
 
-    fn seeds(&self) -> (Vec<SocketAddr>, SeedNames) {
-        let server = self.server.iter().map(|&id| self.world.addr(id)).collect();
+    /// Returns the seeds of a node. Each successful lookup of their name is copied to `resolved`.
+    fn seeds(&self, resolved: Arc<Mutex<Vec<SocketAddr>>>) -> (Vec<SocketAddr>, SeedNames) {
+        let server = self.cluster.server.iter().map(|&id| self.world.addr(id)).collect();
         let mut names = SeedNames::default();
-        let addresses = match self.plan.seeds {
+        let addresses = match self.cluster.plan.seeds {
             Seeds::Addresses => self.addresses(),
             Seeds::Server => server,
             Seeds::Once => Vec::new(),
             Seeds::Retired => vec![SocketAddr::from(([10, 1, 0, 1], 7_946))],
             Seeds::RunningNodes | Seeds::ReadyNodes => {
-                let listed = Arc::clone(&self.listed);
+                let listed = Arc::clone(&self.cluster.listed);
                 names.replace([HostName::new("nodes".to_owned(), move || {
                     let listed = listed.lock().unwrap().clone();
                     if listed.is_empty() {
                         Err("no such name".to_owned())
                     } else {
+                        resolved.lock().unwrap().clone_from(&listed);
                         Ok(listed.into())
                     }
                 })]);
@@ -299,7 +253,7 @@ impl Fleet {
     }
 
     pub(super) fn start(&mut self, index: usize) {
-        let Machine { name, addr, disk, moved_store, .. } = &self.machines[index];
+        let Machine { name, addr, disk, moved_store, .. } = &self.cluster.machines[index];
         let extra = ExtraSettings { moved_store: moved_store.clone(), ..ExtraSettings::default() };
         let (name, setup, disk) = (name.clone(), self.setup(*addr), disk.clone());
         self.note(format_args!(
@@ -307,11 +261,17 @@ impl Fleet {
             setup.bind,
             disk.is_some()
         ));
-        let id = self.spawn(name, &setup);
-        self.machines[index].run =
+        let mut boot = Boot::new(&self.cluster, name, setup.bind, self.world.now());
+        let (seeds, seed_names) = self.seeds(Arc::clone(&boot.resolved));
+        boot.seeds.clone_from(&seeds);
+        if disk.as_ref().is_some_and(MemoryDisk::was_opened) {
+            boot.saved_addrs.clone_from(&self.cluster.recent_addrs);
+        }
+        self.cluster.recent_addrs.push(setup.bind);
+        let id = self.spawn(boot, &setup);
+        self.cluster.machines[index].run =
             Some(Run { id, started_at: self.world.now(), was_ready: false, leave: None });
         self.apply_fault();
-        let (seeds, seed_names) = self.seeds();
         let random = RandomSeeds {
             store: *self.chance.node_seed().first_chunk().unwrap(),
             election: self.chance.node_seed(),
@@ -327,7 +287,7 @@ impl Fleet {
                 uptime: Duration::ZERO,
             };
             let opened = disk.as_ref().map(MemoryDisk::open);
-            (process.disk, process.sync_takes) = (disk, self.plan.sync_takes);
+            (process.disk, process.sync_takes) = (disk, self.cluster.plan.sync_takes);
             ctl.call(|node, now| {
                 setup.set_tags(node, now).unwrap();
                 let time = virtual_time(now);
@@ -345,11 +305,13 @@ impl Fleet {
         });
     }
 
-    /// Makes the simulator's links and processes show the present fault, or no fault.
+    /// Makes the simulator's links and processes show the present fault, if any, and the firewall of the exemptions.
     pub(super) fn apply_fault(&mut self) {
         let fault = self.fault.map(|(fault, _)| fault);
-        let is_on =
-            |id, index: usize| self.machines[index].run.as_ref().is_some_and(|run| run.id == id);
+        let is_on = |id, index: usize| {
+            self.cluster.machines[index].run.as_ref().is_some_and(|run| run.id == id)
+        };
+        let is_ours = |id| self.cluster.processes.values().any(|&it| it == id);
         for from in self.world.ids() {
             let is_blocked = matches!(fault, Some(Fault::UdpBlocked(index)) if is_on(from, index));
             self.world.set_loss(from, if is_blocked { Ratio::ONE } else { Ratio::ZERO });
@@ -361,7 +323,8 @@ impl Fleet {
             for to in self.world.ids().filter(|&to| to != from) {
                 let touches = |index| is_on(from, index) || is_on(to, index);
                 let is_cut = match fault {
-                    Some(Fault::SwitchDown) => true,
+                    _ if self.exemptions.is_blocked(from, to, self.world.addr(to)) => true,
+                    Some(Fault::SwitchDown) => is_ours(from) || is_ours(to),
                     Some(Fault::CutOff(index)) => touches(index),
                     Some(Fault::NoRoute(one, other)) => touches(one) && touches(other),
                     _ => false,

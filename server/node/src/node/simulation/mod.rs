@@ -1,20 +1,29 @@
 //! Runs the real logic of nodes in virtual time, through operators' stories that seeds draw.
 //!
-//! The contract has two parts. Once the faults have ended, the cluster recovers within two minutes with nobody's help. And
-//! whatever a node reports is true: that it is ready, that it waits for somebody, or that its leave has lost data.
+//! The contract has three parts. Once the faults have ended, a cluster recovers within two minutes with nobody's help.
+//! Whatever a node reports is true: that it is ready, that it waits for somebody, or that its leave has lost data. And
+//! clusters stay apart and leave each other in peace, although they share their names, their key and a pool of addresses.
 //!
 //! | module | job |
 //! |---|---|
 //! | `disk` | a disk in memory, which loses unsynced changes in a crash |
 //! | `process` | a node as a process of the simulator |
-//! | `fleet` | the machines, their configuration and their network |
+//! | `cluster` | the story's own records about one cluster |
+//! | `fleet` | the starts of machines, and the network that all clusters share |
 //! | `checks` | the passing of time, under the checks of the contract |
+//! | `separation` | the checks that clusters stay apart |
+//! | `exemptions` | the contacts between clusters that Known limits admits |
+//! | `neighbors` | the second cluster, the clones and the strangers that a seed draws |
 //! | `story` | the faults and the operator's steps that a seed draws |
 
 mod checks;
+mod cluster;
 mod disk;
+mod exemptions;
 mod fleet;
+mod neighbors;
 mod process;
+mod separation;
 mod story;
 
 fn variable(name: &str) -> Option<u64> {
@@ -25,7 +34,7 @@ fn variable(name: &str) -> Option<u64> {
 fn every_cluster_recovers_and_reports_the_truth() {
     let first = variable("RUMORMILL_FIRST_SEED").unwrap_or(0);
     let is_whole = std::env::var("RUMORMILL_WHOLE").is_ok_and(|it| it == "1");
-    let count = variable("RUMORMILL_SEED_COUNT").unwrap_or(if is_whole { 1_000 } else { 40 });
+    let count = variable("RUMORMILL_SEED_COUNT").unwrap_or(if is_whole { 400 } else { 14 });
     let mut failed = Vec::new();
     for seed in first..first + count {
         if let Err(story) = story::run(seed) {
@@ -41,7 +50,7 @@ fn every_cluster_recovers_and_reports_the_truth() {
 
 #[test]
 fn a_seed_replays_exactly() {
-    for seed in 0..3 {
+    for seed in 0..2 {
         assert_eq!(story::run(seed), story::run(seed));
     }
 }

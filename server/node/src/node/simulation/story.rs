@@ -1,40 +1,43 @@
-//! Draws a cluster, and a few rounds in which a fault overlaps an operator's steps. The cluster must recover after each round.
+//! Draws one or two clusters, and a few rounds in which a fault overlaps an operator's steps.
+//!
+//! Each round happens in one cluster, which must recover afterwards. Clones and strangers appear in between.
 
 use std::time::Duration;
 
 use kv_config::Preset;
+use rumormill::Instant;
 use rumormill_group::election::Algorithm;
 use rumormill_sim::chance::Part;
 use rumormill_sim::{Chance, Hash, Ratio};
 use tokio::sync::oneshot;
 
 use super::checks::{RECOVERY_LIMIT, Verdict, require};
+use super::cluster::{Fault, LeaveRequest, Plan, Seeds};
 use super::disk::MemoryDisk;
-use super::fleet::{Fault, Fleet, LeaveRequest, Plan, SECOND, Seeds};
+use super::fleet::{Fleet, SECOND};
 use crate::node::command::Command;
 use crate::node::unready::Unready;
 
 const ROUNDS: usize = 3;
-const HALF: Ratio = Ratio::percent(50);
+pub(super) const HALF: Ratio = Ratio::percent(50);
+pub(super) const SOMETIMES: Ratio = Ratio::percent(35);
 
 /// Runs the story of a seed. Returns the hash of all its traffic, or the story up to a violation.
 pub(super) fn run(seed: u64) -> Result<Hash, String> {
     let mut chance = Chance::child(seed, Part::Scenario);
     let plan = draw_plan(&mut chance);
     let mut fleet = Fleet::new(seed, chance, plan);
-    for _ in 0..fleet.plan.size {
-        fleet.add_machine();
-    }
-    match fleet.recover().and_then(|()| (0..ROUNDS).try_for_each(|_| fleet.run_round())) {
+    match fleet.run_story() {
         Ok(()) => Ok(fleet.world.hash()),
         Err(violation) => {
-            fleet.note(format_args!("VIOLATION: {violation}"));
+            let time = fleet.world.now().saturating_since(Instant::ZERO);
+            fleet.story.push(format!("{time:>9.2?} VIOLATION: {violation}"));
             Err(fleet.story.join("\n"))
         }
     }
 }
 
-fn draw_plan(chance: &mut Chance) -> Plan {
+pub(super) fn draw_plan(chance: &mut Chance) -> Plan {
     use Seeds::{Addresses, Once, ReadyNodes, Retired, RunningNodes, Server};
     let size = *chance.pick(&[1, 1, 2, 2, 2, 3, 3, 3, 3, 4, 5, 6]);
     let seeds = *chance.pick(&[Addresses, Server, RunningNodes, ReadyNodes, Once, Retired]);
@@ -50,6 +53,7 @@ fn draw_plan(chance: &mut Chance) -> Plan {
             || seeds == Server
             || seeds == Retired && size == 1,
         has_key: chance.happens(HALF),
+        label: "",
         preset: *chance.pick(&[Preset::Lan, Preset::Lan, Preset::Lan, Preset::Local]),
         // The program refuses a voter without a disk.
         disks: if election.is_some() { Ratio::ONE } else { disks },
@@ -60,6 +64,29 @@ fn draw_plan(chance: &mut Chance) -> Plan {
 }
 
 impl Fleet {
+    fn run_story(&mut self) -> Verdict {
+        self.found_cluster()?;
+        if self.chance.happens(HALF) {
+            self.found_second_cluster()?;
+        }
+        for _ in 0..ROUNDS {
+            self.run_round()?;
+            self.let_neighbors_act()?;
+        }
+        self.watch_neighbors()
+    }
+
+    pub(super) fn found_cluster(&mut self) -> Verdict {
+        self.note(format!("{:?}", self.cluster.plan));
+        if self.cluster.plan.has_server {
+            self.start_server();
+        }
+        for _ in 0..self.cluster.plan.size {
+            self.add_machine();
+        }
+        self.recover()
+    }
+
     /// Draws a delay. The ranges end on both sides of the nodes' timeouts.
     fn draw_delay(&mut self) -> Duration {
         let (least, most) = *self.chance.pick(&[(0, 1), (0, 1), (1, 8), (8, 12), (18, 35)]);
@@ -71,12 +98,15 @@ impl Fleet {
         self.pass(delay)
     }
 
-    fn draw_machine(&mut self) -> usize {
+    pub(super) fn draw_machine(&mut self) -> usize {
         let running = self.running();
         *self.chance.pick(&running)
     }
 
-    fn run_round(&mut self) -> Verdict {
+    pub(super) fn run_round(&mut self) -> Verdict {
+        if self.chance.happens(Ratio::percent(20)) {
+            self.start_clone();
+        }
         if self.chance.happens(Ratio::percent(60)) {
             let (one, other) = (self.draw_machine(), self.draw_machine());
             let faults = [
@@ -96,9 +126,12 @@ impl Fleet {
             0 | 1 => self.replace(index)?,
             2 => self.deploy()?,
             3 => self.cut_power()?,
-            4 => self.leave(&self.running(), false)?,
+            4 => {
+                self.leave(&self.running(), false)?;
+                self.rearrange_machines()?;
+            }
             // The number of voters is fixed by `--expect`.
-            _ if self.plan.election.is_some() => self.migrate_beside_repair(index)?,
+            _ if self.cluster.plan.election.is_some() => self.migrate_beside_repair(index)?,
             5 if self.running().len() > 2 => self.leave(&[index], true)?,
             _ => drop(self.add_machine()),
         }
@@ -109,12 +142,13 @@ impl Fleet {
         let lasts = self.draw_delay() + self.draw_delay() + self.draw_delay();
         self.note(format_args!("{fault:?} for {lasts:.1?}"));
         self.fault = Some((fault, self.world.now() + lasts));
-        self.recent_faults.push(fault);
+        self.cluster.recent_faults.push(fault);
         self.apply_fault();
     }
 
-    fn write(&mut self, index: usize) {
+    pub(super) fn write(&mut self, index: usize) {
         let key = format!("k{}", self.next_number());
+        self.cluster.written_keys.insert(key.clone());
         let (reply, mut answer) = oneshot::channel();
         let value = vec![7; *self.chance.pick(&[10, 10, 5_000])];
         self.command(
@@ -122,13 +156,15 @@ impl Fleet {
             Command::Write { key: key.clone().into(), value: Some(value.into()), reply },
         );
         if matches!(answer.try_recv(), Ok(Ok(_))) {
-            self.keys.insert(key);
+            self.cluster.keys.insert(key);
         }
     }
 
     fn kill(&mut self, index: usize) {
         self.note(format_args!("machine {index} is killed"));
-        self.world.crash(self.machines[index].run.take().unwrap().id);
+        let id = self.cluster.machines[index].run.take().unwrap().id;
+        self.world.crash(id);
+        self.exemptions.on_stop(id, self.world.now(), true);
         // Known limits: "A node that dies can lose its latest writes".
         self.write_off_lost_keys();
     }
@@ -138,22 +174,52 @@ impl Fleet {
         for &index in indexes {
             self.note(format_args!("machine {index} is told to leave, for good: {decommissions}"));
             let (reply, report) = oneshot::channel();
-            let keys = self.keys.iter().filter(|key| self.has_key(index, key)).cloned().collect();
+            let keys =
+                self.cluster.keys.iter().filter(|key| self.has_key(index, key)).cloned().collect();
             let request = LeaveRequest { at: self.world.now(), decommissions, keys, report };
-            self.machines[index].run.as_mut().unwrap().leave = Some(request);
+            let run = self.cluster.machines[index].run.as_mut().unwrap();
+            run.leave = Some(request);
+            self.exemptions.boots.get_mut(&run.id).unwrap().is_leaving = true;
             self.command(index, Command::LeaveAndReply { decommissions, reply });
         }
-        while indexes.iter().any(|&index| self.machines[index].run.is_some()) {
+        while indexes.iter().any(|&index| self.cluster.machines[index].run.is_some()) {
             self.pass(SECOND / 10)?;
         }
         Ok(())
     }
 
-    fn copy_disk(&mut self, index: usize) {
+    pub(super) fn copy_disk(&mut self, index: usize) {
         self.note(format_args!("the disk of machine {index} is replaced by a copy"));
         let id = self.next_number().to_string();
-        self.machines[index].disk.as_ref().unwrap().replace_by_copy(id);
-        self.machines[index].is_new = true;
+        self.cluster.machines[index].disk.as_ref().unwrap().replace_by_copy(id);
+        self.cluster.machines[index].renew();
+    }
+
+    /// Gives a stopped machine another address, and returns the former address to the pool.
+    fn move_machine(&mut self, index: usize) {
+        let addr = self.draw_addr();
+        let is_network_late = !self.cluster.recent_faults.is_empty() || self.running().is_empty();
+        let machine = &mut self.cluster.machines[index];
+        self.free_addrs.push(core::mem::replace(&mut machine.addr, addr));
+        machine.is_new = true;
+        // Known limits, "Membership": a node that has moved, has no working seed, and reaches none of its saved addresses
+        // at its start needs `kv-demo join`.
+        machine.needs_join |= is_network_late;
+    }
+
+    /// Perhaps removes or moves some machines while all nodes are down, so that no node learns of the change.
+    fn rearrange_machines(&mut self) -> Verdict {
+        for index in self.cluster.remaining() {
+            let can_shrink =
+                self.cluster.plan.election.is_none() && self.cluster.remaining().len() > 2;
+            if can_shrink && self.chance.happens(SOMETIMES) {
+                self.remove_machine(index);
+                self.write_off_lost_keys();
+            } else if self.chance.happens(Ratio::percent(15)) {
+                self.move_machine(index);
+            }
+        }
+        self.let_neighbors_act()
     }
 
     /// Stops or kills a node, and starts it again, perhaps with another name, address or disk.
@@ -163,27 +229,23 @@ impl Fleet {
         } else {
             self.leave(&[index], false)?;
         }
-        let sometimes = Ratio::percent(35);
-        if self.chance.happens(sometimes) {
-            let addr = self.new_addr();
-            let former = core::mem::replace(&mut self.machines[index].addr, addr);
-            self.machines[index].is_new = true;
-            if self.chance.happens(sometimes) {
-                self.start_stranger(former);
-            }
+        if self.chance.happens(SOMETIMES) {
+            self.move_machine(index);
+            self.let_neighbors_act()?;
         }
         // Known limits, "Elections": a voter that gets a new name or an empty disk needs further steps of the operator.
-        let is_voter = self.plan.election.is_some();
-        if !is_voter && self.chance.happens(sometimes) {
-            (self.machines[index].name, self.machines[index].is_new) = (self.new_name(), true);
+        let is_voter = self.cluster.plan.election.is_some();
+        if !is_voter && self.chance.happens(SOMETIMES) {
+            self.cluster.machines[index].name = self.cluster.new_name();
+            self.cluster.machines[index].renew();
         }
-        if self.machines[index].disk.is_some() && self.chance.happens(sometimes) {
+        if self.cluster.machines[index].disk.is_some() && self.chance.happens(SOMETIMES) {
             if is_voter || self.chance.happens(HALF) {
                 self.copy_disk(index);
             } else {
                 self.note(format_args!("the disk of machine {index} is emptied"));
-                (self.machines[index].disk, self.machines[index].is_new) =
-                    (Some(MemoryDisk::default()), true);
+                self.cluster.machines[index].disk = Some(MemoryDisk::default());
+                self.cluster.machines[index].renew();
                 self.write_off_lost_keys();
             }
         }
@@ -194,8 +256,9 @@ impl Fleet {
 
     fn start_machine(&mut self, index: usize) {
         // Without seeds and without a disk, a node has no way to know its cluster.
-        self.machines[index].is_new |=
-            self.is_joined_by_hand() && self.machines[index].disk.is_none();
+        if self.is_joined_by_hand() && self.cluster.machines[index].disk.is_none() {
+            self.cluster.machines[index].renew();
+        }
         self.start(index);
     }
 
@@ -203,7 +266,7 @@ impl Fleet {
     fn deploy(&mut self) -> Verdict {
         for index in self.running() {
             self.replace(index)?;
-            self.join_if_new(index)?;
+            self.join_if_needed(index)?;
             self.expect_within(RECOVERY_LIMIT, |fleet| fleet.check_ready(index))?;
             self.write(index);
         }
@@ -212,6 +275,7 @@ impl Fleet {
 
     fn cut_power(&mut self) -> Verdict {
         self.running().into_iter().for_each(|index| self.kill(index));
+        self.rearrange_machines()?;
         self.wait_a_while()?;
         if self.chance.happens(HALF) {
             self.begin_fault(Fault::SwitchDown);
@@ -223,14 +287,14 @@ impl Fleet {
     fn migrate_beside_repair(&mut self, repaired: usize) -> Verdict {
         self.leave(&[repaired], false)?;
         let voters = self.running();
-        if voters.len() <= self.plan.size / 2 {
+        if voters.len() <= self.cluster.plan.size / 2 {
             return Ok(());
         }
         for &index in &voters[..2] {
             self.leave(&[index], false)?;
             self.copy_disk(index);
             self.start(index);
-            self.join_if_new(index)?;
+            self.join_if_needed(index)?;
             // The operator relies on the node to say that it cannot vote, and then takes the step that the node names.
             let doubt = move |fleet: &Self| match fleet.snapshot(index)?.unready()? {
                 Unready::DoubtfulVote(doubt) => Some(doubt),
@@ -243,7 +307,7 @@ impl Fleet {
                 );
                 Ok(())
             })?;
-            self.machines[index].moved_store = doubt(self).map(|doubt| doubt.copy_id);
+            self.cluster.machines[index].moved_store = doubt(self).map(|doubt| doubt.copy_id);
             self.leave(&[index], false)?;
             self.start(index);
             self.expect_within(RECOVERY_LIMIT, |fleet| {
@@ -262,12 +326,12 @@ impl Fleet {
     }
 
     /// Runs `kv-demo join` once at a new machine without seeds. The command fails during a fault, so the operator waits.
-    fn join_if_new(&mut self, index: usize) -> Verdict {
-        if self.is_joined_by_hand() && self.machines[index].is_new {
+    fn join_if_needed(&mut self, index: usize) -> Verdict {
+        if self.is_joined_by_hand() && self.cluster.machines[index].needs_join {
             self.outlast_fault()?;
             self.note(format_args!("machine {index} is joined"));
             let mut seeds = self.addresses();
-            seeds.retain(|&seed| seed != self.machines[index].addr);
+            seeds.retain(|&seed| seed != self.cluster.machines[index].addr);
             let (reply, _outcome) = oneshot::channel();
             self.command(index, Command::JoinOnce { seeds, within: 5 * SECOND, reply });
             self.pass(SECOND / 2)?;
@@ -278,25 +342,31 @@ impl Fleet {
     /// Starts the machines that are down, together or one after the other, and requires the cluster to become whole.
     fn recover(&mut self) -> Verdict {
         let is_staggered = self.chance.happens(Ratio::percent(30));
-        for index in 0..self.machines.len() {
-            if self.machines[index].run.is_none() && !self.machines[index].is_removed {
+        for index in 0..self.cluster.machines.len() {
+            if self.cluster.machines[index].run.is_none()
+                && !self.cluster.machines[index].is_removed
+            {
                 self.start_machine(index);
                 if is_staggered {
                     self.wait_a_while()?;
                 }
             }
         }
-        self.running().into_iter().try_for_each(|index| self.join_if_new(index))?;
+        self.running().into_iter().try_for_each(|index| self.join_if_needed(index))?;
         self.outlast_fault()?;
         // The last suspicions must have passed too, before the next round counts the nodes as healthy.
         self.expect_within(RECOVERY_LIMIT, Self::check_whole)?;
         self.pass(3 * SECOND)?;
         self.expect_within(RECOVERY_LIMIT, Self::check_whole)?;
         self.note("the cluster is whole");
-        self.whole_at = self.world.now();
-        self.settled_keys.clone_from(&self.keys);
-        self.recent_faults.clear();
-        self.machines.iter_mut().for_each(|machine| machine.is_new = false);
-        Ok(())
+        self.cluster.whole_at = self.world.now();
+        self.cluster.settled_keys.clone_from(&self.cluster.keys);
+        self.cluster.recent_faults.clear();
+        self.cluster.recent_addrs = self.addresses();
+        for machine in &mut self.cluster.machines {
+            (machine.is_new, machine.needs_join) = (false, false);
+        }
+        self.exemptions.on_recovery(self.cluster.number, self.world.now());
+        self.check_foreign_keys()
     }
 }

@@ -1,0 +1,160 @@
+//! The story's own records about one cluster: its settings, its machines and its keys.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use kv_config::Preset;
+use rumormill::{Instant, NodeName};
+use rumormill_group::election::Algorithm;
+use rumormill_sim::{ProcessId, Ratio};
+use tokio::sync::oneshot;
+
+use super::disk::MemoryDisk;
+use crate::node::leave::LeaveReport;
+
+/// The way in which the nodes find each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Seeds {
+    /// Each node starts with the addresses that all machines have at that time.
+    Addresses,
+    /// The only seed is a server, which has no store.
+    Server,
+    /// A name lists all running nodes.
+    RunningNodes,
+    /// A name lists only the ready nodes.
+    ReadyNodes,
+    /// There are no seeds, and the operator runs `kv-demo join` for each new machine.
+    Once,
+    /// Like `Once`, but the nodes still have a seed whose machine is gone.
+    Retired,
+}
+
+/// The settings of a cluster, which hold for a whole story.
+#[derive(Clone, Debug)]
+pub(super) struct Plan {
+    pub(super) size: usize,
+    pub(super) seeds: Seeds,
+    pub(super) has_server: bool,
+    pub(super) has_key: bool,
+    pub(super) label: &'static str,
+    pub(super) preset: Preset,
+    /// The probability that a machine has a disk.
+    pub(super) disks: Ratio,
+    pub(super) election: Option<Algorithm>,
+    pub(super) latency: Duration,
+    pub(super) sync_takes: Duration,
+}
+
+/// A fault of the network or of a machine. The numbers are indexes of machines.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    SwitchDown,
+    CutOff(usize),
+    NoRoute(usize, usize),
+    UdpBlocked(usize),
+    Paused(usize),
+}
+
+#[derive(Debug)]
+pub(super) struct Machine {
+    pub(super) name: NodeName,
+    pub(super) addr: SocketAddr,
+    pub(super) disk: Option<MemoryDisk>,
+    pub(super) moved_store: Option<String>,
+    /// Whether the machine's name, address or disk has changed since the cluster was last whole.
+    pub(super) is_new: bool,
+    /// Whether the node cannot find its cluster without a working seed or `kv-demo join`.
+    pub(super) needs_join: bool,
+    pub(super) is_removed: bool,
+    pub(super) run: Option<Run>,
+}
+
+impl Machine {
+    /// Records that the machine has got another name or disk, so that it cannot rely on a roster.
+    pub(super) const fn renew(&mut self) {
+        (self.is_new, self.needs_join) = (true, true);
+    }
+}
+
+/// The records about a running node.
+#[derive(Debug)]
+pub(super) struct Run {
+    pub(super) id: ProcessId,
+    pub(super) started_at: Instant,
+    pub(super) was_ready: bool,
+    pub(super) leave: Option<LeaveRequest>,
+}
+
+#[derive(Debug)]
+pub(super) struct LeaveRequest {
+    pub(super) at: Instant,
+    pub(super) decommissions: bool,
+    /// The keys that the node had when it was told to leave.
+    pub(super) keys: Vec<String>,
+    pub(super) report: oneshot::Receiver<LeaveReport>,
+}
+
+pub(super) struct Cluster {
+    pub(super) number: usize,
+    pub(super) plan: Plan,
+    pub(super) machines: Vec<Machine>,
+    pub(super) server: Option<ProcessId>,
+    /// The simulator's process for each name, which counts the boots of that name.
+    pub(super) processes: BTreeMap<NodeName, ProcessId>,
+    /// The addresses behind the name of the seeds.
+    pub(super) listed: Arc<Mutex<Vec<SocketAddr>>>,
+    /// Whether this is the second real cluster, whose rounds happen between the steps of the first.
+    pub(super) is_second: bool,
+    /// The faults since `whole_at`, the last time at which the cluster had recovered.
+    pub(super) recent_faults: Vec<Fault>,
+    /// The addresses that members have had at `whole_at` or later. A disk may have saved any of them as live.
+    pub(super) recent_addrs: Vec<SocketAddr>,
+    pub(super) whole_at: Instant,
+    /// All names and addresses under which members have ever started.
+    pub(super) identities: Vec<(NodeName, SocketAddr)>,
+    /// All keys that clients have ever sent to this cluster. No two clusters are sent the same key.
+    pub(super) written_keys: BTreeSet<String>,
+    /// The acknowledged keys, without those that a crash or a reported loss has taken.
+    pub(super) keys: BTreeSet<String>,
+    /// The keys that all nodes had at `whole_at`.
+    pub(super) settled_keys: BTreeSet<String>,
+    /// The last time at which a leave has reported a loss.
+    pub(super) loss_reported_at: Option<Instant>,
+    last_name: usize,
+}
+
+impl Cluster {
+    pub(super) fn new(number: usize, plan: Plan) -> Self {
+        Self {
+            number,
+            plan,
+            machines: Vec::new(),
+            server: None,
+            processes: BTreeMap::new(),
+            listed: Arc::default(),
+            is_second: false,
+            recent_faults: Vec::new(),
+            recent_addrs: Vec::new(),
+            whole_at: Instant::ZERO,
+            identities: Vec::new(),
+            written_keys: BTreeSet::new(),
+            keys: BTreeSet::new(),
+            settled_keys: BTreeSet::new(),
+            loss_reported_at: None,
+            last_name: 0,
+        }
+    }
+
+    /// Returns an unused name. All clusters count alike, as two deployments of one manifest do.
+    pub(super) fn new_name(&mut self) -> NodeName {
+        self.last_name += 1;
+        NodeName::new(format!("n{}", self.last_name)).unwrap()
+    }
+
+    /// Returns the indexes of the machines that have not been removed.
+    pub(super) fn remaining(&self) -> Vec<usize> {
+        (0..self.machines.len()).filter(|&index| !self.machines[index].is_removed).collect()
+    }
+}
