@@ -218,6 +218,21 @@ def guest_comes_first(context: Context) -> None:
     expect_writes(one, two, "blue")
 
 
+def guest_reaches_the_guess(context: Context) -> None:
+    """A guest that reaches the first node's default address through a VPN does not change that address."""
+    one, two, laptop = make_hosts(context, 3)
+    connect(one, two, "eth0", "10.77.0.{}/24")
+    connect(one, laptop, "wg0", "10.9.0.{}/24")
+    one.shell("ip route add default via 10.77.0.254")
+    laptop.shell("ip route add 10.77.0.0/24 via 10.9.0.1")
+    one.start()
+    laptop.start("--join", "10.77.0.1")
+    expect_writes(one, laptop)
+    laptop.member.kill()
+    two.start("--join", "10.77.0.1")
+    expect_writes(one, two, "blue")
+
+
 def folder_keeps_its_name(context: Context) -> None:
     """A folder keeps its default name without its seeds and with a late network. An older folder keeps the old rule."""
     _, two = virtual_machines(context)
@@ -303,6 +318,7 @@ if __name__ == "__main__":
         visitors,
         remembered_network,
         guest_comes_first,
+        guest_reaches_the_guess,
         folder_keeps_its_name,
         interfaces_subnets_and_names,
         twins,

@@ -4,6 +4,7 @@
 //! guess 10.0.2.15. B dials its seed A, and switches to the local address of that connection. A has no seed. It switches when
 //! B's request arrives, to the address from which it reaches the address that B advertises.
 
+use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 
 use rumormill::{Instant, MemberState, Node, StreamId, StreamInput};
@@ -14,6 +15,9 @@ use crate::host_network::{
 };
 use crate::socket::canonical;
 
+/// Number of recent connections whose local addresses are kept. A request follows its connection within a round trip.
+const ACCEPTED_MAX: usize = 32;
+
 /// Passes input to a node, and corrects the node's address on the way. The default never changes the address.
 #[derive(Debug, Default)]
 pub struct AddressGuess {
@@ -21,13 +25,15 @@ pub struct AddressGuess {
     bound: Option<IpAddr>,
     /// The peers of an earlier run, which only the application remembers.
     pub(crate) saved_peers: Vec<SocketAddr>,
+    /// The source of each recent incoming connection and the address that it has dialled, the latest first.
+    accepted: VecDeque<(SocketAddr, IpAddr)>,
 }
 
 impl AddressGuess {
     /// Creates the guess of a node that is about to start.
     #[must_use]
     pub fn new(bound: &crate::Bound) -> Self {
-        Self { bound: bound.is_addr_guessed.then(|| bound.local.ip()), saved_peers: Vec::new() }
+        Self { bound: bound.is_addr_guessed.then(|| bound.local.ip()), ..Self::default() }
     }
 
     /// Returns the address that leads to the seeds or the saved peers, if the node should switch to it at its start.
@@ -67,6 +73,12 @@ impl AddressGuess {
         if !is_visit && let Some(addr) = address_by(source, node) {
             node.set_addr(now, addr);
         }
+    }
+
+    /// Records an incoming connection from `source` to `local`. A connection alone changes nothing, as it may be a port scan.
+    pub fn on_accepted(&mut self, source: SocketAddr, local: SocketAddr) {
+        self.accepted.truncate(ACCEPTED_MAX - 1);
+        self.accepted.push_front((canonical(source), canonical(local).ip()));
     }
 
     /// Passes an event of a stream to the node.
@@ -121,7 +133,11 @@ impl AddressGuess {
         joiner: SocketAddr,
     ) -> Option<SocketAddr> {
         let bound = self.bound?;
-        let ip = source_towards(joiner.ip())?;
+        // A peer that has reached the present or the default address needs no other, and later peers may depend on that one.
+        let dialled = self.accepted.iter().find(|(from, _)| *from == source).map(|&(_, ip)| ip);
+        let proven =
+            dialled.filter(|&ip| ip == node.local().addr.ip() || Some(ip) == own_address(bound));
+        let ip = proven.or_else(|| source_towards(joiner.ip()))?;
         // A visitor from this host says nothing about the network through which other hosts will come.
         let is_visitor = || {
             source_towards(source.ip()).is_none_or(is_container_bridge) || is_container_bridge(ip)

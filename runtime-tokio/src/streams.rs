@@ -60,6 +60,9 @@ pub(crate) async fn accept(shared: &Arc<Shared>, tcp: &TcpListener) {
         match tcp.accept().await {
             Ok((tcp, from)) => {
                 disable_nagle(&tcp);
+                if let Ok(local) = tcp.local_addr() {
+                    shared.call(|state, _| state.guess.on_accepted(from, local));
+                }
                 accept_stream(shared, canonical(from), tcp);
             }
             Err(error) if is_connection_error(&error) => {}

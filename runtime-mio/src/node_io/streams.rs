@@ -88,6 +88,9 @@ impl<S: DatagramSocket> NodeIo<S> {
     }
 
     fn on_accepted(&mut self, common: &mut Common, mut socket: TcpStream, from: SocketAddr) {
+        if let Ok(local) = socket.local_addr() {
+            self.guess.on_accepted(from, local);
+        }
         let accepted = self.call(common.clock.now(), |node, now| node.handle_accept(now, from));
         let Some(stream) = accepted else {
             common.stats.streams_hung_up += 1;
