@@ -10,7 +10,8 @@
 //! without it.
 //!
 //! ```text
-//! roster:  version | number of seeds | seed as text... | (name | address as text | kind | seconds until the entry expires)...
+//! roster:  version | number of seeds | seed as text... | own address as text
+//!          | (name | address as text | kind | seconds until the entry expires)...
 //! ```
 
 use std::cmp::Reverse;
@@ -28,7 +29,7 @@ use super::name_conflicts::{decode_report, encode_report};
 use crate::channels::INVITATIONS;
 
 const VERSION: u8 = 2;
-/// The format of release 0.1.7, which has no seeds.
+/// The format of release 0.1.7, which has neither the seeds nor the node's own address.
 const VERSION_WITHOUT_SEEDS: u8 = 1;
 /// Running time after which an absent member is dropped. The gossip layer gives up on a dead member after the same time.
 const KEPT_FOR: Duration = Duration::from_secs(24 * 3_600);
@@ -50,6 +51,8 @@ pub(super) struct Roster {
     entries: BTreeMap<NodeName, RosterEntry>,
     /// The setting `--join` under which the members were met. It is `None` if the saved roster does not say.
     seeds: Option<BTreeSet<String>>,
+    /// The address at which the members know this node. It is `None` if the saved roster does not say.
+    own_addr: Option<SocketAddr>,
     /// The encoding that the disk has.
     saved: Bytes,
     /// Version of the member list at the last update. `None` forces an update.
@@ -109,6 +112,20 @@ impl Roster {
         self.seeds = Some(seeds);
     }
 
+    /// Returns whether the node has an address that no member knows. The clone of a disk looks the same.
+    fn has_moved(&self, node: &Node) -> bool {
+        self.own_addr.is_some_and(|known| known != node.local().addr)
+    }
+
+    /// Tries each saved server once if the node has moved, because such a node does not search for them later.
+    pub(super) fn try_servers_if_moved(&self, node: &mut Node, now: Instant) {
+        for (name, entry) in &self.entries {
+            if entry.kind == EntryKind::Server && self.has_moved(node) {
+                node.seek_member(now, name, entry.addr);
+            }
+        }
+    }
+
     /// Iterates over the members of the last run that have not left, and that the node has not met in this run.
     pub(super) fn unmet(&self) -> impl Iterator<Item = &NodeName> {
         self.entries
@@ -141,6 +158,9 @@ impl Roster {
             return None;
         }
         self.refresh_at = now + REFRESH_INTERVAL;
+        if self.own_addr.is_none() || node.live_members() > 1 {
+            self.own_addr = Some(node.local().addr);
+        }
         // Live members are dropped here, and are added again below with their present addresses.
         self.entries.retain(|name, entry| {
             let state = node.member(name.as_bytes()).map(|member| member.state);
@@ -181,10 +201,13 @@ impl Roster {
             return;
         }
         self.searched_at = now;
+        let has_moved = self.has_moved(node);
         let is_wanted = |entry: &RosterEntry| match entry.kind {
             // The missing nodes will find the cluster through the same seeds. Further invitations would only alarm
             // whoever has got their addresses.
             EntryKind::Node => !have_seeds_answered,
+            // A server would admit the clone of a disk.
+            EntryKind::Server if has_moved => false,
             // Servers keep no roster of nodes, so only the name protects this search. One server leads to all others.
             EntryKind::Server => !node.members().live().any(|member| is_server(&member)),
             EntryKind::Departed => false,
@@ -213,6 +236,8 @@ impl Roster {
         // The name alone proves nothing, because another cluster or the clone of a disk may use the same names.
         let is_missed = match node.member(name.as_bytes()) {
             Some(member) => !member.state.is_live() && member.addr == addr,
+            // The invitation is meant for an earlier user of this node's new address.
+            None if self.has_moved(node) => false,
             None => self.entries.get(&name).is_some_and(|entry| entry.addr == addr),
         };
         if is_missed && self.accept_at <= now {
@@ -227,6 +252,7 @@ impl Roster {
         for seed in self.seeds.iter().flatten() {
             out.put_bytes(seed.as_bytes());
         }
+        out.put_bytes(self.own_addr.map(|addr| addr.to_string()).unwrap_or_default().as_bytes());
         for (name, entry) in &self.entries {
             out.put_bytes(name.as_bytes());
             out.put_bytes(entry.addr.to_string().as_bytes());
@@ -259,14 +285,14 @@ fn decode(now: Instant, saved: &[u8]) -> Result<Roster, Malformed> {
         return Ok(Roster::default());
     }
     let mut reader = Reader::new(saved);
-    let seeds = match reader.u8("version")? {
-        VERSION_WITHOUT_SEEDS => None,
+    let (seeds, own_addr) = match reader.u8("version")? {
+        VERSION_WITHOUT_SEEDS => (None, None),
         VERSION => {
             let mut seeds = BTreeSet::new();
             for _ in 0..reader.u64("number of seeds")? {
                 seeds.insert(reader.text(usize::MAX, "seed")?.to_owned());
             }
-            Some(seeds)
+            (Some(seeds), reader.text(usize::MAX, "own address")?.parse().ok())
         }
         _ => return Err(Malformed("version")),
     };
@@ -283,7 +309,7 @@ fn decode(now: Instant, saved: &[u8]) -> Result<Roster, Malformed> {
             RosterEntry { addr, kind, expires_at: Some(now + remaining), sought_at: Some(now) },
         );
     }
-    Ok(Roster { entries, seeds, ..Roster::default() })
+    Ok(Roster { entries, seeds, own_addr, ..Roster::default() })
 }
 
 #[cfg(test)]
@@ -295,8 +321,8 @@ mod tests {
     /// A roster with the member `b`, which expires after 1 000 s.
     const FORMAT_1: &[u8] = b"\x01\x01b\x0d10.0.0.2:7946\x00\xe8\x07";
     /// The same roster in today's format, of a node without seeds.
-    const FORMAT_2: &[u8] = b"\x02\x00\x01b\x0d10.0.0.2:7946\x00\xe8\x07";
-    const EMPTY: &[u8] = b"\x02\x00";
+    const FORMAT_2: &[u8] = b"\x02\x00\x0d10.0.0.1:7946\x01b\x0d10.0.0.2:7946\x00\xe8\x07";
+    const EMPTY: &[u8] = b"\x02\x00\x0d10.0.0.1:7946";
 
     /// Runs a lone node for some seconds, and returns the roster that it has saved.
     fn run_alone(mut roster: Roster, seconds: u64) -> Bytes {

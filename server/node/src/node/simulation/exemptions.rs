@@ -36,6 +36,8 @@ pub(super) struct Boot {
     at: Instant,
     /// The seeds that were given as addresses.
     pub(super) seeds: Vec<SocketAddr>,
+    /// The addresses that the operator has given to `kv-demo join`, which makes them seeds until the process ends.
+    pub(super) joined: Vec<SocketAddr>,
     /// The answer to the last successful lookup of the seeds' name.
     pub(super) resolved: Arc<Mutex<Vec<SocketAddr>>>,
     /// The addresses that may have been live at the end of the disk's last run. The list is empty without such a run.
@@ -57,6 +59,7 @@ impl Boot {
             addr,
             at,
             seeds: Vec::new(),
+            joined: Vec::new(),
             resolved: Arc::default(),
             saved_addrs: Vec::new(),
             lacked_seed_at: at,
@@ -179,8 +182,9 @@ impl Exemptions {
     fn may_merge(&self, sender: &Boot, receiver: &Boot, now: Instant) -> bool {
         let addr = receiver.addr;
         // Known limits: a node joins whoever has the address of one of its seeds.
-        let is_seed =
-            sender.seeds.contains(&addr) || sender.resolved.lock().unwrap().contains(&addr);
+        let is_seed = sender.seeds.contains(&addr)
+            || sender.joined.contains(&addr)
+            || sender.resolved.lock().unwrap().contains(&addr);
         is_seed
             || self.known_deaths(sender, addr).any(|death| {
                 // Known limits: "gossip still goes to a killed member's address for a while".

@@ -332,6 +332,8 @@ impl Fleet {
             self.note(format_args!("machine {index} is joined"));
             let mut seeds = self.addresses();
             seeds.retain(|&seed| seed != self.cluster.machines[index].addr);
+            let id = self.cluster.machines[index].run.as_ref().unwrap().id;
+            self.exemptions.boots.get_mut(&id).unwrap().joined.extend(&seeds);
             let (reply, _outcome) = oneshot::channel();
             self.command(index, Command::JoinOnce { seeds, within: 5 * SECOND, reply });
             self.pass(SECOND / 2)?;
