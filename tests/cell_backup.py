@@ -231,6 +231,23 @@ def interrupted(context):
         expect(not redis.call("KEYS", "*"), "an interrupted restore has left its temporary key")
 
 
+def two_restores(context):
+    """A restore waits while another one has the turn, and a restore that has lost its turn neither writes nor rolls back."""
+    file, filling = context.folder / "backup.json", Filling(6, 512)
+    with empty_server(context, "original") as server:
+        filling.write(server)
+        operate(server, "backup", file)
+    with empty_server(context, "new") as server, limited_link(server, upload=0, delay=0.05) as (address, _):
+        first = context.spawn("first", context.program, "cell", "restore", file, "--http", address)
+        wait_until(lambda: server.get("/v1/kv/?keys").ok, "the first restore has written a key")
+        first.send_signal(signal.SIGSTOP)
+        expect("another restore" in operate(server, "restore", file).stderr, "the second restore has not waited")
+        first.send_signal(signal.SIGCONT)
+        expect(first.wait() != 0 and "may be partial" in first.log(), "the first restore has gone on:", first.log())
+        filling.check(server)
+        expect(not server.get("/v1/session/list").json(), "a session is left")
+
+
 def unfinished_files(context):
     """Interrupted backups leave no file behind, killed ones leave one in all, and none disturbs a backup that still runs."""
     folder = context.folder / "backups"
@@ -338,4 +355,5 @@ def add_arguments(parser):
 
 
 if __name__ == "__main__":
-    main(one_moment, interrupted, unfinished_files, previous_release, older_release, add_arguments=add_arguments)
+    scenarios = (one_moment, interrupted, two_restores, unfinished_files, previous_release, older_release)
+    main(*scenarios, add_arguments=add_arguments)

@@ -5,6 +5,7 @@
 mod destination;
 mod older_server;
 mod progress;
+mod turn;
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _, Read, Write};
@@ -337,6 +338,7 @@ pub fn restore(
     let Backup { keys, redis } = read(path, &text)?;
     let keys_len: usize = keys.iter().map(|(key, content)| key.len() + content.value.len()).sum();
     progress.set_expected(keys_len + redis.as_ref().map_or(0, DataSnapshot::writes_len));
+    progress.wait_for_turn(client).map_err(RestoreError::Unseen)?;
     let mut cell = DataRestorer { client, progress: &progress };
     let plan = match redis {
         Some(redis) => {

@@ -96,7 +96,7 @@ impl KeyClient for KeyRestorer<'_> {
         }
         let len =
             |step: &KeyChange| step.key.len() + step.to.as_ref().map_or(0, |to| to.value.len());
-        self.progress.on_write(steps.iter().map(len).sum());
+        self.progress.on_write(steps.iter().map(len).sum())?;
         if let [step @ KeyChange { to: Some(content @ KeyContent { owner: Some(_), .. }), .. }] =
             steps
         {

@@ -140,7 +140,7 @@ impl DataClient for DataRestorer<'_> {
             }
             self.progress.exit_interrupted();
         }
-        self.progress.on_write(writes.len());
+        self.progress.on_write(writes.len())?;
         self.send_part(keys, writes)
     }
 }
