@@ -95,6 +95,35 @@ pub fn open_with_cache(path: &Path, cache_len: usize) -> Result<Database, Storag
     if let Some(folder) = path.parent() {
         create_directory(folder).map_err(StorageError::Folder)?;
     }
+    if is_missing(path) {
+        create(path, cache_len)?;
+    }
+    open_in_place(path, cache_len)
+}
+
+fn is_missing(path: &Path) -> bool {
+    fs::symlink_metadata(path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+}
+
+/// Creates an empty database under another name first, because a half-created file could not be told from a damaged one.
+fn create(path: &Path, cache_len: usize) -> Result<(), StorageError> {
+    let mut unfinished = path.as_os_str().to_owned();
+    unfinished.push(".creating");
+    let unfinished = Path::new(&unfinished);
+    let _locked = match open_in_place(unfinished, cache_len) {
+        // A killed process has left this file, which never holds any data.
+        Err(StorageError::Damaged(_)) => {
+            fs::remove_file(unfinished).map_err(StorageError::Folder)?;
+            open_in_place(unfinished, cache_len)?
+        }
+        opened => opened?,
+    };
+    // Another process may have created the database before we had the lock.
+    if is_missing(path) { fs::rename(unfinished, path) } else { fs::remove_file(unfinished) }
+        .map_err(StorageError::Folder)
+}
+
+fn open_in_place(path: &Path, cache_len: usize) -> Result<Database, StorageError> {
     let file = open_file(path).map_err(StorageError::Folder)?;
     let is_new = file.metadata().map_err(StorageError::Folder)?.len() == 0;
     let opened = open_database(file, cache_len);

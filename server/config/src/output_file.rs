@@ -19,7 +19,7 @@ const PREFIX: &str = ".rumormill-";
 const SUFFIX: &str = ".unfinished";
 /// Time without a write after which a temporary file counts as abandoned if its lock proves nothing. Every download has
 /// timed out long before.
-const ABANDONED_AFTER: Duration = Duration::from_secs(24 * 3_600);
+const ABANDONED_AFTER: Duration = Duration::from_secs(3_600);
 /// Maximum length of a chain of symbolic links, as in Linux.
 const LINKS_MAX: usize = 40;
 
@@ -59,9 +59,13 @@ pub fn replace(
     let own_prefix = own_prefix()?;
     // The clean-up comes first, because abandoned files may have filled the disk.
     remove_abandoned(directory, &own_prefix);
-    let mut temporary = TemporaryFile::create(directory, &own_prefix, readers)?;
-    write(&mut temporary.file)?;
-    temporary.file.sync_all()?;
+    let written =
+        TemporaryFile::create(directory, &own_prefix, readers).and_then(|mut temporary| {
+            write(&mut temporary.file)?;
+            temporary.file.sync_all()?;
+            Ok(temporary)
+        });
+    let temporary = written.map_err(|error| name_largest_fragment(error, directory))?;
     fs::rename(&temporary.path, &path)?;
     rumormill_basics::directory::sync_parent(&path)
 }
@@ -100,23 +104,38 @@ fn random_id() -> io::Result<String> {
     Ok(format!("{:016x}", u64::from_be_bytes(rumormill_mio::entropy()?)))
 }
 
+fn temporary_files(directory: &Path) -> impl Iterator<Item = DirEntry> {
+    fs::read_dir(directory).into_iter().flatten().flatten().filter(|entry| {
+        let name = entry.file_name();
+        let name = name.to_string_lossy();
+        name.starts_with(PREFIX)
+            && name.ends_with(SUFFIX)
+            && entry.file_type().is_ok_and(|it| it.is_file())
+    })
+}
+
+/// Adds another writer's temporary file to the error of a full disk, because a listing of the directory hides that file.
+fn name_largest_fragment(error: io::Error, directory: &Path) -> io::Error {
+    let is_full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
+    let largest =
+        temporary_files(directory).max_by_key(|entry| entry.metadata().map_or(0, |it| it.len()));
+    let Some(fragment) = largest.filter(|_| is_full) else { return error };
+    let advice = "takes up space, so remove it unless another command is still writing it";
+    io::Error::new(error.kind(), format!("{error}: {} {advice}", fragment.path().display()))
+}
+
 /// Removes the temporary files of killed writers. Errors are ignored, because such a file may belong to another user.
 fn remove_abandoned(directory: &Path, own_prefix: &str) {
-    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+    for entry in temporary_files(directory) {
         let _ = remove_if_abandoned(&entry, own_prefix);
     }
 }
 
 fn remove_if_abandoned(entry: &DirEntry, own_prefix: &str) -> io::Result<()> {
-    let name = entry.file_name();
-    let name = name.to_string_lossy();
-    if !(name.starts_with(PREFIX) && name.ends_with(SUFFIX) && entry.file_type()?.is_file()) {
-        return Ok(());
-    }
     let file = File::open(entry.path())?;
     let is_abandoned = match file.try_lock_shared() {
         Err(TryLockError::WouldBlock) => false,
-        Ok(()) if name.starts_with(own_prefix) => true,
+        Ok(()) if entry.file_name().to_string_lossy().starts_with(own_prefix) => true,
         // The writer may run on a machine whose locks we cannot see, or the file system has no locks.
         _ => file.metadata()?.modified()?.elapsed().is_ok_and(|age| age > ABANDONED_AFTER),
     };
@@ -164,7 +183,6 @@ impl Drop for TemporaryFile {
 #[cfg(test)]
 mod tests {
     use std::io::Write as _;
-    use std::time::SystemTime;
 
     use super::*;
 
@@ -207,12 +225,20 @@ mod tests {
             let path = directory.join(name);
             let file = File::create_new(&path).unwrap();
             if is_old {
-                file.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+                let now = file.metadata().unwrap().modified().unwrap();
+                file.set_modified(now - Duration::from_secs(3_700)).unwrap();
             }
             if is_locked {
                 file.lock().unwrap();
             }
             replace(&directory.join("backup"), Readers::Owner, |_| Ok(())).unwrap();
+            let fill = |_: &mut File| Err(io::ErrorKind::StorageFull.into());
+            let error = replace(&directory.join("backup"), Readers::Owner, fill).unwrap_err();
+            assert_eq!(
+                error.to_string().contains(name),
+                stays && name.ends_with(SUFFIX),
+                "{error}"
+            );
             assert_eq!(fs::remove_file(path).is_ok(), stays, "{name} {is_old} {is_locked}");
         }
         fs::remove_dir_all(directory).unwrap();
