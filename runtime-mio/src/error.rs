@@ -120,6 +120,14 @@ pub enum StartError {
         /// The fault and its fix, followed by the addresses of this host.
         reason: String,
     },
+    /// The given tags leave no room for the tags that a server needs itself.
+    #[error(
+        "the tags leave no room for the server's own tags: shorten --tag by at least {excess} bytes"
+    )]
+    TagsTooLong {
+        /// Number of bytes by which all tags together exceed their limit.
+        excess: usize,
+    },
 }
 
 rumormill::debug_as_message!(StartError);

@@ -294,6 +294,8 @@ impl CellArgs {
         setup.resp_password.read().map_err(|error| format!("--resp-password-file: {error}"))?;
         self.tls().open()?;
         self.access().check()?;
+        let tags = setup.settings.tags.iter().map(|tag| (tag.key.clone(), tag.value.clone()));
+        rumormill_coord::serve::check_tags(tags.collect(), setup.http)?;
         let hints =
             setup.hints.iter().map(|hint| format!("# {}\n", kv_config::terminal::escape(hint)));
         let mut text = hints.collect::<String>() + &self.server.given_as_table();

@@ -11,11 +11,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use rumormill::wire::META_LEN_MAX;
+use rumormill::wire::tags::write_tags;
 use rumormill::{BootEpoch, Fact, Member, MemberState, NodeName, Sender};
 use rumormill_host::throttle::Throttle;
 use rumormill_host::uptime;
 use rumormill_redis::data::Memory;
-use rumormill_tokio::{Cluster, Events};
+use rumormill_tokio::{Cluster, Events, StartError};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
@@ -88,7 +90,21 @@ pub const REDIS: &str = "coord-redis";
 const MEMORY: &str = "coord-memory";
 
 impl ServerAdvert {
-    fn tags(&self, CellStatus { cell, silent, health, .. }: &CellStatus) -> Vec<(String, String)> {
+    /// Checks that the tags of a healthy server fit. Nodes cannot find a cell whose servers cannot announce it.
+    pub(super) fn check_len(&self, cell: Option<u128>) -> Result<(), StartError> {
+        let tags = self.tags(Some(cell.unwrap_or(u128::MAX)), Health::Healthy, &[]);
+        match write_tags(tags).map_or(0, |meta| meta.len().saturating_sub(META_LEN_MAX)) {
+            0 => Ok(()),
+            excess => Err(StartError::TagsTooLong { excess }),
+        }
+    }
+
+    fn tags(
+        &self,
+        cell: Option<u128>,
+        health: Health,
+        silent: &[ServerId],
+    ) -> Vec<(String, String)> {
         let mut tags = self.tags.clone();
         let mut add = |key: &str, value: String| tags.push((key.to_owned(), value));
         add(ID, format!("{:x}", self.id.0));
@@ -108,7 +124,7 @@ impl ServerAdvert {
             add(MEMORY, format!("{},{}", self.memory.max, self.memory.policy));
         }
         add(HEALTH, health.name().to_owned());
-        if let Some((_, damage)) = DAMAGES.iter().find(|(damaged, _)| damaged == health) {
+        if let Some((_, damage)) = DAMAGES.iter().find(|(damaged, _)| *damaged == health) {
             add(DAMAGE, (*damage).to_owned());
         }
         if !silent.is_empty() {
@@ -117,6 +133,28 @@ impl ServerAdvert {
         }
         tags
     }
+}
+
+/// Checks, without starting a server, that the operator's tags leave room for the tags that every server has.
+///
+/// # Errors
+///
+/// [`StartError::TagsTooLong`]
+#[doc(hidden)]
+pub fn check_tags(tags: Vec<(String, String)>, http: SocketAddr) -> Result<(), StartError> {
+    let advert = ServerAdvert {
+        id: ServerId(u64::MAX),
+        // Only the number of digits matters.
+        port: 1_000,
+        expect: 1,
+        http: Some(http),
+        tags,
+        memory: Memory::default(),
+        lost_cell: None,
+        is_name_taken: Arc::default(),
+        has_seeds: false,
+    };
+    advert.check_len(None)
 }
 
 /// Time for which a server with `--expect 1` waits for its seeds to answer before it bootstraps a cell.
@@ -341,10 +379,10 @@ pub(super) async fn run(
         let Some(inputs) = inputs.upgrade() else { return };
         let status = Handle(inputs.clone()).read(Freshness::Local, None, CellStatus::read).await;
         let Ok(status) = status else { return };
-        let tags = advert.tags(&status);
+        let tags = advert.tags(status.cell, status.health, &status.silent);
         if published_tags.as_ref() != Some(&tags) {
             if let Err(error) = cluster.set_tags(tags.clone()) {
-                tracing::error!(%error, "cannot announce this server's tags");
+                tracing::error!(%error, "cannot announce this server's state: shorten --tag");
             }
             published_tags = Some(tags);
         }

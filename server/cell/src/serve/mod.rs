@@ -57,6 +57,8 @@ use tokio::task::JoinHandle;
 pub(crate) use self::command_stats::{CommandStats, SlowCommand};
 use self::driver::Driver;
 use self::gossip::ServerAdvert;
+#[doc(hidden)]
+pub use self::gossip::check_tags;
 pub use self::gossip::{HTTP, REDIS};
 pub(crate) use self::gossip::{memory_limits, peer_addresses, redis_addresses};
 pub(crate) use self::handle::batch_reply;
@@ -344,6 +346,7 @@ impl Server {
             is_name_taken,
             has_seeds: has_named_seeds || called.iter().any(|seed| *seed != cluster.local_addr()),
         };
+        advert.check_len(cell.cell())?;
         // `seeds` is `None` if the file of saved addresses is damaged. The server may then have had peers before, so it
         // must not assume that it is alone.
         if !advert.has_seeds && seeds.is_some() {

@@ -2,15 +2,21 @@
 
 use std::net::SocketAddr;
 
+use rumormill::wire::{META_LEN_MAX, tags};
+
 use super::evidence::Evidence;
 use super::servers::{CellReport, CellServer};
-use super::{enumerate, is_nearly_full};
+use super::{OTHER_CELL, enumerate, is_nearly_full};
 use crate::answers::{MemberView, MembersView};
 use crate::member_role::{DAMAGE, HEALTH, HTTP, SERVED_CELL, cells, name_cells};
 use crate::membership::problems::{Problem, advise_raft_ports, raft_addr};
 
 /// Tag with the highest level of the log that a server can read.
 const LEVEL: &str = "coord-level";
+/// Tag in which a leader lists the voters that do not respond.
+const SILENT: &str = "coord-silent";
+/// Number of bytes by which a server's tags grow when it announces a sick disk and three silent voters.
+const FAULT_TAGS_LEN: usize = 100;
 /// Smallest number of voters that can tolerate a failure. Smaller cells have no tolerance by design.
 const TOLERANT_VOTERS_MIN: usize = 3;
 
@@ -33,11 +39,15 @@ pub(super) fn findings(evidence: &Evidence, gossiped: Option<Problem>) -> Vec<Pr
     }
     // A node forwards nothing during a split brain or to a cell that does not work, and those have their own findings.
     if let Some(why) = evidence.cell_error.as_ref().filter(|_| found.is_empty()) {
-        let fix = format!(
-            "check that the cell's servers run and that this host reaches their --http ports{}, then run \
-             `kv-demo doctor` at a server",
-            list_http_ports(view)
-        );
+        let fix = if why.contains(OTHER_CELL) {
+            "if the cell was created anew, restart this node. Otherwise correct --cell".to_owned()
+        } else {
+            format!(
+                "check that the cell's servers run and that this host reaches their --http ports{}, then run \
+                 `kv-demo doctor` at a server",
+                list_http_ports(view)
+            )
+        };
         found.push(Problem::new(format!("the cell cannot be reached: {why}"), fix).into_outage());
     }
     // Without Raft's list, a server's own announcement is the only sign that it is cut off from a cell that works.
@@ -182,6 +192,24 @@ fn split_brain_finding(view: &MembersView) -> Option<Problem> {
                and start them again";
     (cells.len() > 1)
         .then(|| Problem::new(format!("{what}: {}", name_cells(&cells)), fix).into_outage())
+}
+
+/// Names the servers whose tags fit only while the cell is healthy.
+pub(super) fn tags_note(view: &MembersView) -> Option<Problem> {
+    let excess = |server: &MemberView| {
+        // The advert makes way for other tags, and the reserve covers the tags about faults.
+        let is_counted = |key: &str| key.as_bytes() != tags::KEY && key != DAMAGE && key != SILENT;
+        let meta = tags::write_tags(server.tags.iter().filter(|(key, _)| is_counted(key)));
+        (meta.map_or(0, |meta| meta.len()) + FAULT_TAGS_LEN).saturating_sub(META_LEN_MAX)
+    };
+    let crowded: Vec<_> =
+        live_members(view).filter(|it| it.tags.contains_key(HEALTH) && excess(it) > 0).collect();
+    let fix =
+        format!("shorten --tag there by {} bytes", crowded.iter().map(|it| excess(it)).max()?);
+    let names: Vec<&str> = crowded.iter().map(|it| &*it.name).collect();
+    let what =
+        format!("the tags of {} leave too little room to announce a fault", enumerate(&names));
+    Some(Problem::new(what, fix))
 }
 
 /// Returns the notes about the memory limit of the cell's Redis data.

@@ -36,6 +36,8 @@ use crate::membership::problems::{Problem, Problems};
 
 /// The start of a line in which a node names the members that it awaits. The fix follows after the last colon.
 pub const WAITS_FOR: &str = "the node waits for ";
+/// The words with which a node refuses to forward a request to a server in `--cell`.
+pub const OTHER_CELL: &str = "it belongs to another cell than the one that this node uses";
 
 /// Maximum number of members named in a finding.
 const NAMED_MAX: usize = 5;
@@ -66,7 +68,7 @@ pub fn diagnose(evidence: &Evidence) -> Vec<Problem> {
     // stores too much.
     let notes = services::notes(evidence).into_iter();
     let notes = notes.chain(host::store_note(evidence)).chain(host::tombstone_note(evidence));
-    let notes = notes.chain(cell::redis_notes(evidence));
+    let notes = notes.chain(cell::redis_notes(evidence)).chain(cell::tags_note(&evidence.view));
     let notes = notes.chain(gossip::route_notes(evidence)).chain(gossip::unmet_note(evidence));
     // A cell of one server is healthy if its seed is its own public address.
     let notes =

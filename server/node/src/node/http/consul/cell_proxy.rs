@@ -201,14 +201,14 @@ struct CellServer<'a> {
 
 /// Reason why a connection cannot be opened, in one line.
 enum ConnectError {
-    /// TLS has failed for a reason that no retry repairs.
-    Tls(String),
+    /// The server's TLS or its cell does not match the node's, which no retry repairs.
+    Mismatch(String),
     Other(String),
 }
 
 impl From<io::Error> for ConnectError {
     fn from(error: io::Error) -> Self {
-        explain_failure(&error).map_or_else(|| Self::Other(error.to_string()), Self::Tls)
+        explain_failure(&error).map_or_else(|| Self::Other(error.to_string()), Self::Mismatch)
     }
 }
 
@@ -251,8 +251,8 @@ enum Attempt {
     Unable(Response),
     /// The server has not served the request, for this reason, and another server may get it.
     Unserved(String),
-    /// The server has not received the request, because TLS has failed for this reason, which no retry repairs.
-    TlsFailed(String),
+    /// The server has not received the request, because of this mismatch, which no retry repairs.
+    Mismatch(String),
     /// The write may have been applied, and must not be sent again, for this reason.
     Lost(&'static str),
 }
@@ -260,7 +260,7 @@ enum Attempt {
 impl From<ConnectError> for Attempt {
     fn from(error: ConnectError) -> Self {
         match error {
-            ConnectError::Tls(why) => Self::TlsFailed(why),
+            ConnectError::Mismatch(why) => Self::Mismatch(why),
             ConnectError::Other(why) => Self::Unserved(why),
         }
     }
@@ -348,7 +348,7 @@ impl ForwardedRequest {
         loop {
             let servers = servers(state, access, self.has_token()).await?;
             let mut why = "none of its servers is there".to_owned();
-            let (mut unable_servers, mut tls_failures) = (0, 0);
+            let (mut unable_servers, mut mismatches) = (0, 0);
             if servers.is_empty() {
                 contact.note_failure(Instant::now(), self.served_at);
                 require_contact(state, access, &servers).await?;
@@ -366,9 +366,9 @@ impl ForwardedRequest {
                         contact.note_failure(Instant::now(), self.served_at);
                         why = format!("{server}: {reason}");
                     }
-                    Attempt::TlsFailed(reason) => {
+                    Attempt::Mismatch(reason) => {
                         why = format!("{server}: {reason}");
-                        tls_failures += 1;
+                        mismatches += 1;
                     }
                     Attempt::Lost(reason) => {
                         contact.note_failure(Instant::now(), self.served_at);
@@ -386,7 +386,7 @@ impl ForwardedRequest {
             }
             // A blocking query may run for minutes yet, and must not end with this round's error.
             unable = unable.filter(|_| !self.retry.is_read());
-            if tls_failures > 0 && tls_failures == servers.len() {
+            if mismatches > 0 && mismatches == servers.len() {
                 // Another status than 500 keeps clients from retrying, and from taking this for a cell without a leader.
                 let why = format!(
                     "the node cannot connect to its cell, so correct the flags of either: {why}"
@@ -421,7 +421,7 @@ impl ForwardedRequest {
         if status.is_none() && !self.retry.is_read() {
             let (given, refusal) = match check_server(&self.head, target, choice).await {
                 Ok(checked) => checked,
-                Err(why) => return Attempt::TlsFailed(why),
+                Err(why) => return Attempt::Mismatch(why),
             };
             if let Some(refusal) = refusal {
                 return self.judge(server, choice, refusal);
@@ -445,7 +445,7 @@ impl ForwardedRequest {
                 self.judge(server, choice, answer)
             }
             Ok(Err(error)) if self.retry.is_read() && error.is_tls_failure => {
-                Attempt::TlsFailed(error.reason)
+                Attempt::Mismatch(error.reason)
             }
             Ok(Err(SendError { reason, unsent: Some(body), .. })) => {
                 self.retry.cancel_attempt(body);
@@ -642,7 +642,7 @@ fn spawn_probe(state: &HttpState, access: &CellAccess, server: &CellServer<'_>) 
                 let response = upstream.send(&head, Body::empty()).await;
                 response.err().is_none_or(|error| error.is_tls_failure)
             }
-            Err(error) => matches!(error, ConnectError::Tls(_)),
+            Err(error) => matches!(error, ConnectError::Mismatch(_)),
         };
         if is_reached {
             choice.contact.note_reached(Instant::now());
@@ -678,7 +678,7 @@ async fn check_server(
     let ask = async {
         let answer = match server.connect().await {
             Ok(mut upstream) => upstream.send(&check, Body::empty()).await,
-            Err(ConnectError::Tls(why)) => return Err(why),
+            Err(ConnectError::Mismatch(why)) => return Err(why),
             Err(ConnectError::Other(_)) => return Ok(None),
         };
         let (head, body) = match answer {

@@ -8,6 +8,7 @@ use axum::body::{Body, to_bytes};
 use axum::http::request::Parts;
 use axum::http::{Request, StatusCode};
 use axum::response::Response;
+use kv_config::diagnosis::OTHER_CELL;
 use kv_config::member_role::{LOST_CELL, SERVED_CELL};
 use rumormill_host::forward::Upstream;
 use serde_json::Value;
@@ -50,7 +51,7 @@ pub(super) async fn check_cell(
     let ask = async {
         let sent = upstream.send(&check_head(head, "/v1/agent/self"), Body::empty()).await;
         let mut response = sent.map_err(|error| match error.is_tls_failure {
-            true => ConnectError::Tls(error.reason),
+            true => ConnectError::Mismatch(error.reason),
             false => ConnectError::Other(error.reason),
         })?;
         note_response(choice, server.addr, &mut response);
@@ -68,9 +69,10 @@ pub(super) async fn check_cell(
             // The idle connections lead to servers of the lost cell.
             CellMatch::Successor => server.pool.clear(),
             CellMatch::Other => {
-                let why = "it belongs to another cell than the one that this node uses. List the servers of only one \
-                           cell in --cell, and restart the node";
-                return Err(ConnectError::Other(why.to_owned()));
+                let why = format!(
+                    "{OTHER_CELL}. List the servers of only one cell in --cell, and restart the node"
+                );
+                return Err(ConnectError::Mismatch(why));
             }
         }
         upstream.wait_until_idle().await;
