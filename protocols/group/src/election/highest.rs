@@ -3,6 +3,7 @@
 use rumormill::Instant;
 
 use super::contest::{ElectionProtocol, GroupView};
+use crate::codec::{Malformed, Reader};
 use crate::machine::Peer;
 
 #[derive(Debug, Default)]
@@ -14,6 +15,17 @@ pub(super) struct Highest {
 impl ElectionProtocol for Highest {
     fn retire(&mut self, _: Instant) {
         self.is_retired = true;
+    }
+
+    fn on_message(
+        &mut self,
+        _: Instant,
+        _: &GroupView,
+        _: &Peer,
+        _: &mut Reader<'_>,
+    ) -> Result<(), Malformed> {
+        // A member that has retired from another algorithm gets its messages until the others have heard of that.
+        if self.is_retired { Ok(()) } else { Err(Malformed("message: this algorithm has none")) }
     }
 
     fn leader(&self, _: Instant, view: &GroupView) -> Option<(Peer, Option<u64>)> {

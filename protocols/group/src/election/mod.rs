@@ -262,17 +262,23 @@ impl Election {
 
     /// Makes way for another leader, because this member is about to leave. A sole candidate keeps leading.
     ///
-    /// With [`Votes`](Algorithm::Votes), the member keeps voting, because the quorum may need its vote. It stands again
-    /// only if nobody else is elected for some seconds. [`Highest`](Algorithm::Highest) has no messages, so the call returns
-    /// `true` to say that you must take this member out of the others' views. The other algorithms ignore the call.
+    /// With an algorithm that votes, the member keeps voting, because the quorum may need its vote. It stands again only if
+    /// nobody else can be elected. If the highest name wins, the call returns `true` to say that you must take this member
+    /// out of the others' views. [`Rendezvous`](Algorithm::Rendezvous) ignores the call.
     #[doc(hidden)]
     pub fn retire(&mut self, now: Instant) -> bool {
         if self.view.others().next().is_none() {
             return false;
         }
+        let withdraws =
+            matches!(self.algorithm, Algorithm::Highest | Algorithm::Bully | Algorithm::Ring);
+        if withdraws {
+            // The others stop talking to a member that has withdrawn, but their result follows from the names.
+            self.contest = Box::<Highest>::default();
+        }
         self.contest.retire(now);
         self.collect_outputs(now);
-        self.algorithm == Algorithm::Highest
+        withdraws
     }
 
     /// Returns the leader, with the epoch if a majority has agreed.

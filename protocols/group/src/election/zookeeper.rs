@@ -52,6 +52,7 @@ pub(super) struct ZooKeeper {
     /// Earliest start of the next round. After a new epoch has begun, its candidate gets some time to win.
     next_round_at: Instant,
     outbox: VecDeque<(Peer, u64, Choice)>,
+    is_retired: bool,
 }
 
 impl ZooKeeper {
@@ -63,12 +64,18 @@ impl ZooKeeper {
             looking: None,
             next_round_at: Instant::ZERO,
             outbox: VecDeque::new(),
+            is_retired: false,
         }
     }
 
     fn start_round(&mut self, now: Instant, view: &GroupView, round: u64) {
-        let choice =
-            Choice { position: self.majority.votes.position(), name: view.own.name.clone() };
+        let choice = match view.others().next().filter(|_| self.is_retired) {
+            // A retired member begins with the weakest choice of another member, so that it adopts any other choice.
+            Some(lowest) => Choice { position: (0, 0), name: lowest.name.clone() },
+            None => {
+                Choice { position: self.majority.votes.position(), name: view.own.name.clone() }
+            }
+        };
         self.round = round;
         self.looking = Some(Round {
             choice,
@@ -136,6 +143,11 @@ impl ElectionProtocol for ZooKeeper {
 
     fn lacks_answer(&self, voter: &NodeName) -> bool {
         self.majority.lacks_answer(voter)
+    }
+
+    fn retire(&mut self, now: Instant) {
+        (self.is_retired, self.looking) = (true, None);
+        self.majority.retire(now);
     }
 
     fn on_view(&mut self, now: Instant, view: &GroupView, joined: &[Peer]) {

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rumormill::{LEAVE_LIMIT, NodeName};
-use rumormill_group::election::Algorithm;
 
 use super::cluster::{Fault, Seeds};
 use super::fleet::{Fleet, SECOND};
@@ -141,9 +140,7 @@ impl Fleet {
         };
         let took = self.world.now().saturating_since(leave.at);
         let Ok(report) = leave.report.try_recv() else {
-            // Known limits, "Elections": only some algorithms let a leader resign.
-            let can_resign = self.cluster.plan.election == Some(Algorithm::Votes)
-                && self.steady().len() > self.cluster.plan.size / 2;
+            let can_resign = self.steady().len() > self.cluster.plan.size / 2;
             require!(
                 !(can_resign && self.is_spared(index) && self.leads(index)),
                 "machine {index} leads while it drains"
