@@ -13,7 +13,7 @@ use kv_store::{
 };
 
 use crate::convergence::seeds;
-use crate::world::{EPOCH_MS, MINUTE, World};
+use crate::world::{EPOCH_MS, MINUTE, SeededRng, World};
 
 const TOMBSTONE_TIME_MS: u64 = MINUTE;
 const HOUR: u64 = 60 * MINUTE;
@@ -28,13 +28,20 @@ struct LastWrite {
 
 struct History {
     world: World,
+    /// Draws the history. The network has its own generator, so that a seed keeps its history when the messages change.
+    rng: SeededRng,
+    /// For each node, the time at which its copy was last equal to all others.
+    equal_at_ms: Vec<u64>,
+    /// Age above which a copy gets no change of an expiry while it loads, because that is a known limit.
+    loading_age_max_ms: u64,
     /// The model, which never forgets a delete.
     last: BTreeMap<String, LastWrite>,
     counted: i64,
     writes: u64,
     /// The errors of a node's clock, in milliseconds, with which clients still write to that node.
     writing_skews: RangeInclusive<i64>,
-    snapshots: Vec<Vec<u8>>,
+    /// Snapshots, each with its node's entry of `equal_at_ms`.
+    snapshots: Vec<(Vec<u8>, u64)>,
 }
 
 impl History {
@@ -57,14 +64,14 @@ impl History {
             return;
         }
         self.writes += 1;
-        let key = format!("k{}", world.rng.below(KEYS));
-        match world.rng.below(17) {
+        let key = format!("k{}", self.rng.below(KEYS));
+        match self.rng.below(17) {
             0..5 => {
                 // Large values make a load take many batches.
                 let value =
-                    format!("{}{}", self.writes, " ".repeat(world.rng.choose(&[0, 0, 9_000])));
+                    format!("{}{}", self.writes, " ".repeat(self.rng.choose(&[0, 0, 9_000])));
                 let ttl_ms =
-                    world.rng.choose(&[None, None, Some(5_000), Some(HOUR), Some(900 * HOUR)]);
+                    self.rng.choose(&[None, None, Some(5_000), Some(HOUR), Some(900 * HOUR)]);
                 let expires = ttl_ms.map(|ttl_ms| EPOCH_MS + world.now_ms + ttl_ms);
                 let receipt = world.set_until(node, &key, &value, expires);
                 self.note(node, key, receipt, Some((value, expires)));
@@ -83,7 +90,7 @@ impl History {
             11..14 => self.refresh_session(node),
             _ => self.write_unmodelled(node),
         }
-        if self.world.rng.happens(80) {
+        if self.rng.happens(80) {
             self.world.broadcast(node);
         }
     }
@@ -99,17 +106,27 @@ impl History {
         }
     }
 
+    fn may_change_expiry(&self, node: usize) -> bool {
+        let replica = &self.world.nodes[node].replica;
+        let has_loaded = replica.has_synced() && !replica.is_incomplete();
+        has_loaded || self.world.now_ms - self.equal_at_ms[node] <= self.loading_age_max_ms
+    }
+
     /// Begins a session, or changes its expiry. A session is set only once, so the latest expiry decides.
     fn refresh_session(&mut self, node: usize) {
+        let may_change_expiry = self.may_change_expiry(node);
         let world = &mut self.world;
-        let key = format!("session-{}", self.writes / 30 + world.rng.below(3));
-        let ttl_ms = world.rng.choose(&[5_000, 40_000, 3 * MINUTE, HOUR]);
+        let key = format!("session-{}", self.writes / 30 + self.rng.below(3));
+        let ttl_ms = self.rng.choose(&[5_000, 40_000, 3 * MINUTE, HOUR]);
         let (now, expires) = (world.now(node), Some(EPOCH_MS + world.now_ms + ttl_ms));
         let receipt = if self.last.contains_key(&key) {
             // A node without the value would apply the expiry later, with a timestamp that the model cannot know.
             let store = world.nodes[node].replica.store_mut();
             store.pass_time(now);
-            store.get(key.as_bytes()).and_then(|_| store.expire(now, key.as_bytes(), expires))
+            store
+                .get(key.as_bytes())
+                .filter(|_| may_change_expiry)
+                .and_then(|_| store.expire(now, key.as_bytes(), expires))
         } else {
             Some(world.set_until(node, &key, &key, expires))
         };
@@ -120,18 +137,20 @@ impl History {
 
     /// Mixes all kinds of writes on a few keys and fields. The model does not know them, but the copies must agree.
     fn write_unmodelled(&mut self, node: usize) {
+        let may_change_expiry = self.may_change_expiry(node);
         let world = &mut self.world;
-        let (now, key) = (world.now(node), [b'a' + world.rng.choose(&[0, 1, 2])]);
-        let expires = Some(EPOCH_MS + world.now_ms + world.rng.choose(&[5_000, 900 * HOUR]));
+        let (now, key) = (world.now(node), [b'a' + self.rng.choose(&[0, 1, 2])]);
+        let expires = Some(EPOCH_MS + world.now_ms + self.rng.choose(&[5_000, 900 * HOUR]));
         let field = Element { kind: CollectionKind::Hash, key: b"hash", name: &key };
-        let action = world.rng.below(9);
+        let (action, is_persisted) = (self.rng.below(9), self.rng.happens(50));
         let store = world.nodes[node].replica.store_mut();
         match action {
             0 => _ = store.set(now, &key, b"7", SetOptions { expires, is_bound: false }).unwrap(),
             1 | 2 => _ = store.add(now, &key, 1).unwrap(),
             3 => _ = store.delete(now, &key),
             4 => _ = store.evict(now, &key),
-            5 => _ = store.expire(now, &key, expires.filter(|at| at % 2 == 0)),
+            5 if !may_change_expiry => {}
+            5 => _ = store.expire(now, &key, expires.filter(|_| !is_persisted)),
             6 => _ = store.change_element(now, &field, ElementUpdate::Add(1), None).unwrap(),
             7 => _ = store.change_element(now, &field, ElementUpdate::Put(b"7"), None).unwrap(),
             _ => _ = store.remove_element(now, &field),
@@ -141,12 +160,15 @@ impl History {
     fn restart(&mut self, node: usize) {
         let saved = snapshot::encode(self.world.store(node), "");
         self.world.restore(node, &saved);
-        self.snapshots.push(saved);
+        self.snapshots.push((saved, self.equal_at_ms[node]));
     }
 
     /// Replaces a node by an empty one, or by an old snapshot of any node. The node hands its writes over first, and
     /// merely restarts if it finds no heir.
     fn replace(&mut self, node: usize) {
+        // These are drawn first, because the network decides whether they are used.
+        let (is_emptied, chosen) = (self.rng.happens(50), self.rng.index(1 << 16));
+        let cut_off_after_ms = self.rng.happens(60).then(|| self.rng.below(200));
         let world = &mut self.world;
         world.nodes[node].replica.start_handoff();
         for _ in 0..20 {
@@ -164,16 +186,16 @@ impl History {
         world.nodes[node].is_up = false;
         world.meet();
         world.nodes[node].is_up = true;
-        if self.snapshots.is_empty() || world.rng.happens(50) {
+        if self.snapshots.is_empty() || is_emptied {
             world.lose_memory(node);
             world.meet();
         } else {
-            let chosen = world.rng.index(self.snapshots.len());
-            world.restore(node, &self.snapshots[chosen]);
+            let (saved, equal_at_ms) = &self.snapshots[chosen % self.snapshots.len()];
+            world.restore(node, saved);
+            self.equal_at_ms[node] = *equal_at_ms;
         }
-        if world.rng.happens(60) {
+        if let Some(loading_ms) = cut_off_after_ms {
             // The node is cut off in the middle of its load.
-            let loading_ms = world.rng.below(200);
             world.run(loading_ms);
             self.isolate(node);
         }
@@ -186,17 +208,17 @@ impl History {
 
     fn disturb(&mut self) {
         let count = self.world.nodes.len();
-        let node = self.world.rng.index(count);
-        match self.world.rng.below(7) {
+        let node = self.rng.index(count);
+        match self.rng.below(7) {
             6 => {
                 // These clocks jump while their nodes stay connected.
-                let are_all_ahead = self.world.rng.happens(50);
+                let are_all_ahead = self.rng.happens(50);
                 for other in (0..count).filter(|&other| are_all_ahead || other == node) {
                     self.world.nodes[other].skew_ms = 2 * HOUR.cast_signed();
                 }
             }
             0 | 1 => {
-                let sides: Vec<_> = (0..count).map(|_| self.world.rng.below(3)).collect();
+                let sides: Vec<_> = (0..count).map(|_| self.rng.below(3)).collect();
                 self.world.nodes.iter_mut().for_each(|node| node.skew_ms = 0);
                 self.world.partition(&sides);
             }
@@ -204,10 +226,10 @@ impl History {
             3 | 4 => self.replace(node),
             _ => {
                 self.isolate(node);
-                let skew_ms = self.world.rng.choose(&[2 * HOUR, 1_000 * HOUR]).cast_signed();
+                let skew_ms = self.rng.choose(&[2 * HOUR, 1_000 * HOUR]).cast_signed();
                 self.world.nodes[node].skew_ms =
-                    self.world.rng.choose(&[skew_ms, skew_ms, -skew_ms, -5_000]);
-                if self.world.rng.happens(50) {
+                    self.rng.choose(&[skew_ms, skew_ms, -skew_ms, -5_000]);
+                if self.rng.happens(50) {
                     self.restart(node);
                 }
             }
@@ -217,18 +239,22 @@ impl History {
     /// Disturbs the cluster for about `span_ms` while clients write, and then heals it.
     fn live_through(&mut self, span_ms: u64) {
         let end_ms = self.world.now_ms + span_ms;
-        self.world.loss = self.world.rng.choose(&[0, 0, 20]);
+        self.equal_at_ms.fill(self.world.now_ms);
+        // A slower handoff may leave time for one disturbance less, which must not shift the rest of the history.
+        let later_rng = SeededRng::new(self.rng.next());
+        self.world.loss = self.rng.choose(&[0, 0, 20]);
         while self.world.now_ms < end_ms {
             self.disturb();
-            for _ in 0..self.world.rng.below(30) {
-                let node = self.world.rng.index(self.world.nodes.len());
+            for _ in 0..self.rng.below(30) {
+                let node = self.rng.index(self.world.nodes.len());
                 self.write(node);
-                let pause_ms = self.world.rng.below(10);
+                let pause_ms = self.rng.below(10);
                 self.world.run(pause_ms);
             }
-            let pause_ms = self.world.rng.choose(&[0, span_ms / 100, span_ms / 4]);
+            let pause_ms = self.rng.choose(&[0, span_ms / 100, span_ms / 4]);
             self.world.run(pause_ms.min(end_ms.saturating_sub(self.world.now_ms)));
         }
+        self.rng = later_rng;
         self.world.loss = 0;
         self.world.nodes.iter_mut().for_each(|node| node.skew_ms = 0);
         self.world.reunite();
@@ -239,6 +265,9 @@ impl History {
         world.set_tombstone_time(TOMBSTONE_TIME_MS);
         world.expect_broadcasts();
         Self {
+            rng: SeededRng::new(!seed),
+            equal_at_ms: vec![0; world.nodes.len()],
+            loading_age_max_ms: u64::MAX,
             world,
             last: BTreeMap::new(),
             counted: 0,
@@ -292,14 +321,15 @@ fn within_the_tombstone_time_all_copies_equal_a_model_that_keeps_every_tombstone
         let mut history = History::new(seed);
         // A write under a clock that is hours behind gets a timestamp from long ago, like a write from a longer
         // partition. A write under a clock that is ahead keeps all later tombstones, so only some histories have one.
-        history.writing_skews = -5_000..=history.world.rng.choose(&[0, 0, i64::MAX]);
+        history.writing_skews = -5_000..=history.rng.choose(&[0, 0, i64::MAX]);
+        history.loading_age_max_ms = TOMBSTONE_TIME_MS;
         for _ in 0..3 {
             history.live_through(TOMBSTONE_TIME_MS - 5_000);
             history.world.run(10_000);
             history.assert_equals_model(seed);
             history.assert_all_equal(seed);
             // After the longer pause, the next snapshots that are restored are older than every tombstone.
-            let pause_ms = history.world.rng.choose(&[0, TOMBSTONE_TIME_MS * 5 / 4]);
+            let pause_ms = history.rng.choose(&[0, TOMBSTONE_TIME_MS * 5 / 4]);
             history.world.run(pause_ms);
             have_dropped += usize::from(history.world.store(0).deleted() == 0);
         }
@@ -334,9 +364,9 @@ fn beyond_the_tombstone_time_or_budget_all_copies_still_become_equal() {
     let mut repairs = 0;
     for seed in seeds() {
         let mut history = History::new(seed);
-        let time_ms = history.world.rng.choose(&[1_000, 10_000, TOMBSTONE_TIME_MS]);
+        let time_ms = history.rng.choose(&[1_000, 10_000, TOMBSTONE_TIME_MS]);
         history.world.set_tombstone_time(time_ms);
-        let budget = history.world.rng.choose(&[0, 1_000, 20_000, 1 << 20]);
+        let budget = history.rng.choose(&[0, 1_000, 20_000, 1 << 20]);
         history.world.set_tombstone_budget(budget);
         for _ in 0..2 {
             history.live_through(2 * TOMBSTONE_TIME_MS);
