@@ -99,6 +99,8 @@ pub use exchange::{OutgoingMessage, Replica, SHORT_MAX};
 pub use listing::Listing;
 pub use origin::{Origin, OriginId};
 pub use saved::Changes;
+#[doc(hidden)]
+pub use state::events::CreationWatch;
 pub use store::{
     Collection, ELEMENT_LEN_MAX, FullPolicy, KEY_LEN_MAX, KeyEvent, LATEST_MAX, Limits, Now,
     SetOptions, Store, TOMBSTONE_TIME_MS, VALUE_LEN_MAX, WriteError, WriteReceipt, check,

@@ -31,6 +31,7 @@ pub use crate::limits::{
     ELEMENT_LEN_MAX, FullPolicy, KEY_LEN_MAX, Limits, VALUE_LEN_MAX, WriteError, check,
     check_element,
 };
+use crate::state::events::CreationWatches;
 pub use crate::state::events::KeyEvent;
 pub use crate::state::latest::LATEST_MAX;
 pub use collect::TOMBSTONE_TIME_MS;
@@ -130,6 +131,7 @@ pub struct Store {
     pub(crate) records_changes: bool,
     /// Events since the last call of [`take_events`](Store::take_events). `None` while nobody asks for events.
     events: Option<Vec<(Bytes, KeyEvent)>>,
+    creation_watches: CreationWatches,
     ephemeral: EphemeralKeys,
     requested_expiries: RequestedExpiries,
     /// Number of this node's last write that may have been sent to other nodes.
@@ -175,6 +177,7 @@ impl Store {
             has_too_many_writers: false,
             records_changes: false,
             events: None,
+            creation_watches: CreationWatches::default(),
             ephemeral: EphemeralKeys::default(),
             requested_expiries: RequestedExpiries::default(),
             published: 0,

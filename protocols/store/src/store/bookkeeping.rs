@@ -60,6 +60,7 @@ impl Store {
         self.schedule_row(id);
         self.add_to_totals(id, before, is_same);
         self.note_event(id, version, KeyEvent::Deleted);
+        self.note_creation(id);
         self.note_changed(id);
         id
     }

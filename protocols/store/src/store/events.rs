@@ -4,9 +4,9 @@ use bytes::Bytes;
 
 use super::Store;
 use crate::digest::{VisibleVersion, hash_numbers};
-use crate::element::Element;
+use crate::element::{CollectionKind, Element};
 use crate::log::RowId;
-use crate::state::events::KeyEvent;
+use crate::state::events::{CreationWatch, KeyEvent};
 
 impl Store {
     /// Starts or stops recording events for [`take_events`](Self::take_events).
@@ -31,6 +31,27 @@ impl Store {
             hash_numbers([version.at, version.writer, version.added, version.expires]).max(1)
         });
         own.wrapping_add(self.collections_version(key))
+    }
+
+    /// Starts watching a key if it is missing, because its [version](Self::version) would be 0 again after a delete.
+    #[doc(hidden)]
+    pub fn watch_creation(&mut self, key: &[u8]) -> Option<CreationWatch> {
+        (self.version(key) == 0).then(|| self.creation_watches.add(self.hash_watched(key)))
+    }
+
+    /// Hashes a key. The id of any one kind of collection serves for keys of all types.
+    fn hash_watched(&self, key: &[u8]) -> u64 {
+        self.table.owner(CollectionKind::Hash, key)
+    }
+
+    /// Fires the watch of a row's key, if the row has been written with a value.
+    pub(super) fn note_creation(&mut self, id: RowId) {
+        if !self.creation_watches.is_empty()
+            && self.visible_version(id).is_some()
+            && let Some(key) = self.table.key(id)
+        {
+            self.creation_watches.fire(self.hash_watched(Element::owner(key)));
+        }
     }
 
     /// Version of an item's value before a change, if events are recorded.

@@ -4,7 +4,7 @@ use core::ops::{Deref, DerefMut};
 
 use bytes::Bytes;
 use kv_config::secret::Password;
-use kv_store::{Now, Replica};
+use kv_store::{CreationWatch, Now, Replica};
 use rumormill::Node;
 use rumormill_host::access::{Access, RedisCaller};
 use rumormill_host::guard::PASSWORD_TIMEOUT;
@@ -30,6 +30,8 @@ pub(crate) struct Session {
     pub(crate) has_written: bool,
     /// The `WAIT` in which the client is blocked.
     pub(crate) wait: Option<Wait>,
+    /// A watch for each key that was missing at its `WATCH`. The list counts only while the session watches keys.
+    pub(crate) creation_watches: Vec<CreationWatch>,
 }
 
 /// Condition of a `WAIT`: `members` nodes must have acknowledged the write with sequence number `write`.
@@ -51,6 +53,7 @@ impl Session {
             last_write: 0,
             has_written: false,
             wait: None,
+            creation_watches: Vec::new(),
         }
     }
 

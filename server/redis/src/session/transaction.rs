@@ -108,6 +108,12 @@ impl Session {
         watched.map(|()| OK)
     }
 
+    /// Returns whether the client watches any key.
+    #[must_use]
+    pub fn is_watching(&self) -> bool {
+        self.watched.bytes() > 0
+    }
+
     /// Forgets all watched keys.
     pub(super) fn unwatch(&mut self) -> Reply {
         self.watched.take();

@@ -13,15 +13,30 @@ fn version(key: &[u8], env: &CommandEnv<'_>) -> u64 {
 }
 
 pub(super) fn watch(words: &[Bytes], session: &mut Session, env: &mut CommandEnv<'_>) -> Outcome {
+    forget_ended_watches(session);
     let is_cache = env.shared.is_cache;
     let version = |key: &Bytes| version(key, env);
-    session
-        .watch(words, is_cache.then_some(version).ok_or_else(|| unsupported::needs_cache("WATCH")))
+    let reply = session.watch(
+        words,
+        is_cache.then_some(version).ok_or_else(|| unsupported::needs_cache("WATCH")),
+    )?;
+    let store = env.replica.store_mut();
+    session.creation_watches.extend(words[1..].iter().filter_map(|key| store.watch_creation(key)));
+    Ok(reply)
+}
+
+/// Drops the watches that a command such as `UNWATCH` or `DISCARD` has ended.
+fn forget_ended_watches(session: &mut Session) {
+    if !session.is_watching() {
+        session.creation_watches = Vec::new();
+    }
 }
 
 pub(super) fn exec(_: &[Bytes], session: &mut Session, env: &mut CommandEnv<'_>) -> Outcome {
+    forget_ended_watches(session);
     let (watched, commands) = session.exec()?;
-    if watched.iter().any(|watched| version(&watched.key, env) != watched.version) {
+    let was_created = session.creation_watches.drain(..).any(|watch| watch.has_fired());
+    if was_created || watched.iter().any(|watched| version(&watched.key, env) != watched.version) {
         return Ok(Reply::NoList);
     }
     let found = commands.iter().map(|words| (find_command(words, env.node), words));

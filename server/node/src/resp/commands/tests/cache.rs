@@ -45,6 +45,25 @@ fn a_change_of_a_watched_key_aborts_the_transaction() {
     fixture.check(&[("MULTI", "+OK"), ("SET b 1", "+QUEUED"), ("EXEC", "*1 +OK")]);
 }
 
+#[test]
+fn a_watched_key_that_is_created_and_deleted_aborts_the_transaction() {
+    let mut fixture = cache();
+    for (changes, reply) in [
+        (&["SET k 1", "DEL k"][..], "*-1"),
+        (&["HSET k f 1", "HDEL k f"], "*-1"),
+        (&["SADD k m", "DEL k"], "*-1"),
+        (&["DEL k", "SET other 1", "DEL other"], "*1 +OK"),
+        (&["SET k 1", "DEL k", "UNWATCH"], "*1 +OK"),
+        (&["SET k 1", "DEL k", "UNWATCH", "WATCH k"], "*1 +OK"),
+    ] {
+        fixture.check(&[("WATCH k", "+OK")]);
+        for change in changes {
+            fixture.send(change);
+        }
+        fixture.check(&[("MULTI", "+OK"), ("SET b 1", "+QUEUED"), ("EXEC", reply)]);
+    }
+}
+
 const RATE_LIMIT_SCRIPT: &str = "\"local n = redis.call('INCR', KEYS[1]) \
     if n == 1 then redis.call('EXPIRE', KEYS[1], ARGV[1]) end return n\"";
 
