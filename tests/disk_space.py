@@ -4,6 +4,7 @@
 import argparse
 import os
 import shutil
+import time
 from pathlib import Path
 
 from harness import Context, Node, enter_namespaces, expect, main, run, wait_until
@@ -119,6 +120,27 @@ def first_start_on_full_disk(context: Context) -> None:
     wait_until(lambda: node.put("/kv/key", "x").ok, "the node takes writes")
 
 
+def cleanup_on_nearly_full_disk(context: Context) -> None:
+    """A node drops tombstones that lie on every page of its file, though its disk has no space for a copy of those pages."""
+    disk = mount_disk(context)
+    node = context.node("a", data_dir=disk / "a")
+    node.wait_listening()
+    with node.redis() as redis:
+        for first in range(0, 10_000, 500):
+            numbers = range(first, first + 500)
+            redis.pipeline([("MSET", f"{n:05}:kept", "x" * 1_500, f"{n:05}:offer", "x") for n in numbers])
+            redis.pipeline([("DEL", f"{n:05}:offer") for n in numbers])
+    node.stop()
+    leave_free(disk, 12 * MIB)
+    node.flags += ["--tombstone-memory", "1kb"]
+    node.start()
+    node.wait_listening()
+    wait_until(lambda: node.metrics().value("rumormill_kv_deleted") < 100, "the tombstones are dropped")
+    # The last commit follows within a second.
+    time.sleep(2)
+    expect(node.put("/kv/key", "x").ok, "the node refuses writes:", node.get("/readyz"))
+
+
 def cell_files_shrink(context: Context) -> None:
     """A server's files are under 100 MiB after all keys were deleted and the server was restarted."""
     cell = context.cell(["a"]).start()
@@ -166,6 +188,7 @@ if __name__ == "__main__":
         damaged_node_on_half_full_disk,
         recover_on_half_full_disk,
         first_start_on_full_disk,
+        cleanup_on_nearly_full_disk,
         cell_files_shrink,
         node_files_shrink,
         add_arguments=add_arguments,

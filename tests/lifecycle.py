@@ -1,9 +1,11 @@
 #!/usr/bin/env python3
 """A node takes no silence for an answer when it starts or leaves, and members forget their former seeds."""
 
+import shutil
 import signal
 import socket
 import time
+from pathlib import Path
 
 from harness import Context, Node, enter_namespaces, expect, main, run, wait_until
 
@@ -204,6 +206,93 @@ def vanished_cell_name(context: Context) -> None:
     expect(answer.ok, "the write is refused although two servers run:", answer)
 
 
+def rebuilt_cell(context: Context) -> None:
+    """If all servers in --cell belong to a new cell, `doctor` says to restart the node."""
+    cell = context.cell(["a", "b"]).start()
+    node = context.node("node", "--cell", ",".join(server.http_address for server in cell))
+    wait_until(lambda: node.put("/v1/kv/job", "x").ok, "the node serves")
+    for server in cell:
+        server.kill()
+        shutil.rmtree(context.folder / server.name)
+    cell.start()
+    wait_until(lambda: "restart this node" in node.cli("doctor").text, "doctor names the fix")
+
+
+def long_server_tags(context: Context) -> None:
+    """A server refuses tags that would hide its cell, and `doctor` names tags that leave no room for a fault."""
+    server = context.cell(["a"])["a"]
+    server.flags = ["--tag", "labels=" + "x" * 380]
+    expect("shorten --tag" in run(*server.command_line(), "--check", check=False).text, "--check accepts the tags")
+    server.start()
+    expect(server.wait() == 1 and "shorten --tag" in server.log(), "the server accepts the tags")
+    server.flags = ["--tag", "labels=" + "x" * 270]
+    server.start()
+    server.wait_ready()
+    wait_until(lambda: "shorten --tag" in server.cli("doctor").text, "doctor names the tags")
+
+
+def first_election(context: Context) -> None:
+    """A folder that was moved before elections are turned on does not stop the rolling restart, but a lost store does."""
+    voter = ["--election", "votes", "--expect", "3"]
+    folder = context.folder / "b"
+    a = context.node("a", *voter, data_dir=context.folder / "a")
+    b = context.node("b", join=[a], data_dir=context.folder / "old")
+    b.wait_ready()
+    b.stop()
+    b.data_dir = shutil.copytree(context.folder / "old", folder)
+    b.start()
+    b.wait_ready()
+    b.flags += voter
+    b.restart()
+    b.wait_ready()
+    b.stop()
+    (folder / "store.redb").unlink()
+    b.start()
+    wait_until(lambda: "before it votes" in b.get("/readyz").text, "the node distrusts its vote")
+
+
+def leaving_leader(context: Context) -> None:
+    """With each algorithm, another node leads while the former leader still waits for an heir."""
+    enter_namespaces(mount=True)
+    for algorithm in ("bully", "ring", "zookeeper"):
+        disk = context.folder / algorithm
+        disk.mkdir()
+        run("mount", "-t", "tmpfs", "-o", "size=50m", "disk", disk)
+        nodes: list[Node] = []
+        for name in "abc":
+            flags = ("--election", algorithm, "--expect", "3")
+            nodes.append(context.node(f"{algorithm}-{name}", *flags, join=nodes[:1], data_dir=disk / name))
+        expect_new_leader_during_leave(nodes, disk)
+        for node in nodes:
+            node.kill()
+
+
+def expect_new_leader_during_leave(nodes: list[Node], disk: Path) -> None:
+    def find_leader() -> Node | None:
+        names = {node.get("/leader").json()["leader"] for node in nodes}
+        return next((node for node in nodes if names == {node.name}), None)
+
+    for node in nodes:
+        node.wait_ready()
+    leader = wait_until(find_leader, "the nodes agree on a leader")
+    expect(leader.put("/kv/colour", "red").ok, "the write is refused")
+    # The disk counts as full, so nobody is an heir, but it still has room for votes.
+    run("mount", "-o", f"remount,size={shutil.disk_usage(disk).used + (3 << 20)}", disk)
+    wait_until(lambda: all("is full" in node.get("/readyz").text for node in nodes), "the disk is full")
+    leader.send_signal(signal.SIGTERM)
+    wait_until(lambda: find_leader() not in (None, leader), "all three nodes report another leader")
+
+
+def leave_inside_container(context: Context) -> None:
+    """A node that is the first process of a container lets `kv-demo leave` in that container finish."""
+    node = Node(context.program, context.folder, "a", wrapper=["unshare", "--pid", "--fork", "--kill-child"])
+    node.start()
+    node.wait_listening()
+    first = Path(f"/proc/{node.pid}/task/{node.pid}/children").read_text().split()[0]
+    output = run("nsenter", "-t", first, "-p", context.program, "leave", "--http", node.http_address, check=False)
+    expect(output.ok and "has left" in output.text and node.wait() == 0, "the command was killed:", output)
+
+
 if __name__ == "__main__":
     main(
         silent_node_at_start,
@@ -216,4 +305,9 @@ if __name__ == "__main__":
         former_seed,
         named_server_fails_early,
         vanished_cell_name,
+        rebuilt_cell,
+        long_server_tags,
+        first_election,
+        leaving_leader,
+        leave_inside_container,
     )

@@ -128,13 +128,22 @@ def expiries(context: Context) -> None:
 
 def sessions(context: Context) -> None:
     """For ten minutes, 200 sessions of 1 kB begin each second, and last ten seconds."""
+    run_sessions(context, "sessions", 600, 20)
+
+
+def many_sessions(context: Context) -> None:
+    """For five minutes, 5 000 such sessions begin each second."""
+    run_sessions(context, "many-sessions", 300, 500)
+
+
+def run_sessions(context: Context, scenario: str, seconds: int, per_step: int) -> None:
     nodes = start_both(context)
     before, started = [measure_memory(node) for node in nodes], time.monotonic()
-    for step in range(6_000):
-        send(nodes, [("SET", key, SESSION, "EX", "10") for key in name_keys(LIVE_KEYS + 20 * step, 20)])
+    for step in range(10 * seconds):
+        send(nodes, [("SET", key, SESSION, "EX", "10") for key in name_keys(LIVE_KEYS + per_step * step, per_step)])
         time.sleep(max(0, started + (step + 1) / 10 - time.monotonic()))
     growths = [f"{measure_memory(node) - start:.2f}" for node, start in zip(nodes, before, strict=True)]
-    print("sessions", "growth of resident memory in MiB", *growths, sep="; ")
+    print(scenario, "growth of resident memory in MiB", *growths, sep="; ")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -142,4 +151,4 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 if __name__ == "__main__":
-    main(control, deletes, expiries, sessions, add_arguments=add_arguments)
+    main(control, deletes, expiries, sessions, many_sessions, add_arguments=add_arguments)

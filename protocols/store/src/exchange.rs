@@ -185,7 +185,7 @@ pub struct Replica {
     repair: Option<Repair>,
     /// Number of repaired keys that [`take_repairs`](Self::take_repairs) has returned.
     reported_repairs: u64,
-    /// True if the last [`tick`](Self::tick) left work that can continue at once.
+    /// True if the last [`tick`](Self::tick) may have left values to strip or tombstones to drop.
     is_busy: bool,
 }
 
@@ -292,7 +292,8 @@ impl Replica {
     pub fn wake_at(&self) -> u64 {
         let store = &self.store;
         let is_fetch_busy = self.fetch.as_ref().is_some_and(Fetch::is_busy);
-        let has_work = self.is_busy || is_fetch_busy || self.checks.is_busy();
+        let can_clean_up = self.is_busy && !store.collector.is_paused();
+        let has_work = can_clean_up || is_fetch_busy || self.checks.is_busy();
         if has_work || store.has_due() || store.has_bulk_step() {
             return 0;
         }
@@ -366,8 +367,8 @@ impl Replica {
             let Some(peer) = self.peers.get_mut(&name) else { continue };
             peer.retry_at = None;
             // The member may have restarted and forgotten us, so it gets summaries again only after it has
-            // replied.
-            if core::mem::take(&mut peer.is_responsive) {
+            // replied. A leaving node sends no summaries at all, because only a full status asks for an heir.
+            if core::mem::take(&mut peer.is_responsive) && self.own_role() != HandoffRole::Leaving {
                 self.send_summary(now, &name, SummaryKind::Recent, Transport::Stream);
             } else {
                 self.request_status(now, &name, Transport::Stream);

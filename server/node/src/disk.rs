@@ -54,6 +54,8 @@ const ROSTER_FILE_KEY: &str = "roster file";
 const BALLOT_KEY: &str = "ballot";
 /// Key of the creation time of the file into which the vote was written. A copy of that file has another creation time.
 const BALLOT_FILE_KEY: &str = "ballot file";
+/// Key of the [id](Disk::copy_id) that the store had when it last ran as a copy that does not vote.
+const IDLE_COPY_KEY: &str = "idle copy";
 const POSITION_KEY: &str = "position";
 
 /// A value for [`BALLOT_FILE_KEY`] that equals no creation time: the node may have voted again in another file.
@@ -188,6 +190,8 @@ pub struct Disk {
     /// Identifies this copy of the store, if the node may have voted after [`Saved::ballot`] because the store was moved,
     /// restored or damaged. Any further copy or loss changes the id.
     pub(crate) copy_id: Option<String>,
+    /// The id that was last passed to [`save_idle_copy_id`](Self::save_idle_copy_id), or an empty string.
+    pub(crate) idle_copy_id: String,
 }
 
 impl Disk {
@@ -226,6 +230,7 @@ impl Disk {
             is_closed,
             is_copy,
             roster,
+            idle_copy_id,
             data_len,
         } = read_content(&database, &creation_time).map_err(open_error)?;
         let (mut watermark, positions) = Watermark::open(&watermark_path).map_err(folder_error)?;
@@ -275,7 +280,7 @@ impl Disk {
             Writer::new(files, fsync, free_space.clone(), on_synced).map_err(folder_error)?;
         let writer =
             storage::WorkerThread::start(move |work: &_| writer.run(work)).map_err(folder_error)?;
-        Ok((Self { writer, written: 0, free_space, roster, copy_id }, content))
+        Ok((Self { writer, written: 0, free_space, roster, copy_id, idle_copy_id }, content))
     }
 
     /// Returns how many bytes of changes may be pending before clients must wait, so that the disk has space for every
@@ -291,6 +296,21 @@ impl Disk {
         // If the thread has ended, the number is never reported.
         self.writer.send(Job::Write { number: self.written, changes });
         self.written
+    }
+
+    /// Returns how many of the store's cleanups may be pending.
+    pub(crate) fn pending_cleanups_max(&self) -> u64 {
+        self.free_space.cleanup_capacity()
+    }
+
+    /// Makes the writer thread write the queued changes at once.
+    pub(crate) fn flush(&self) {
+        self.writer.send(Job::Flush);
+    }
+
+    /// Records that the copy with this id runs without voting.
+    pub(crate) fn save_idle_copy_id(&self, id: String) {
+        self.writer.send(Job::IdleCopy(id));
     }
 
     /// Queues a vote, which is written at once. Returns its change number.
@@ -390,13 +410,14 @@ struct DatabaseContent {
     /// The file is a backup or another copy, or has descended from one since the last vote.
     is_copy: bool,
     roster: Bytes,
+    idle_copy_id: String,
     /// Size of all keys and records in bytes.
     data_len: usize,
 }
 
 fn read_content(database: &Database, creation_time: &str) -> Result<DatabaseContent, StorageError> {
     let (mut saved, mut data_len) = (Saved::default(), 0);
-    let (position, is_closed, is_copy, roster);
+    let (position, is_closed, is_copy, roster, idle_copy_id);
     // Creates the tables of a new file.
     let writing = database.begin_write()?;
     {
@@ -418,6 +439,7 @@ fn read_content(database: &Database, creation_time: &str) -> Result<DatabaseCont
         is_copy = is_closed_copy || (!ballot_file.is_empty() && ballot_file != creation_time);
         roster =
             if get(ROSTER_FILE_KEY)? == creation_time { get(ROSTER_KEY)? } else { Bytes::new() };
+        idle_copy_id = String::from_utf8_lossy(&get(IDLE_COPY_KEY)?).into_owned();
         let members = String::from_utf8_lossy(&get(MEMBERS_KEY)?).into_owned();
         saved.members = members.lines().filter_map(|addr| addr.parse().ok()).collect();
         for item in writing.open_table(ITEMS)?.iter()? {
@@ -428,7 +450,7 @@ fn read_content(database: &Database, creation_time: &str) -> Result<DatabaseCont
         }
     }
     writing.commit()?;
-    Ok(DatabaseContent { saved, position, is_closed, is_copy, roster, data_len })
+    Ok(DatabaseContent { saved, position, is_closed, is_copy, roster, idle_copy_id, data_len })
 }
 
 /// Returns a random id for a new database.

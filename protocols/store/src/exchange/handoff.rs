@@ -19,6 +19,8 @@ use crate::wire::{HandoffRole, ReplicaStatus};
 #[derive(Debug, Default)]
 pub(super) struct Handoff {
     has_started: bool,
+    /// Whether this node's disk fails, so that a restart would lose the writes that the node inherits.
+    is_disk_failing: bool,
     /// Whether the store had any writes when the handoff started.
     has_writes: bool,
     /// Short vector of this store when the handoff started. Empty before that.
@@ -39,6 +41,12 @@ impl Replica {
             || !self.store.origins.ledger.is_empty()
             || self.store.out_of_order_sum() != 0;
         self.handoff = Handoff { has_started: true, has_writes, target, ..Handoff::default() };
+    }
+
+    /// Sets whether this node's disk fails. Such a node still fetches all writes, but does not reply as an heir.
+    #[doc(hidden)]
+    pub const fn set_disk_failing(&mut self, is_failing: bool) {
+        self.handoff.is_disk_failing = is_failing;
     }
 
     /// Returns whether there are other members, but none has answered since the handoff started. This node may be
@@ -82,7 +90,10 @@ impl Replica {
 
     /// Returns the role that this node announces in its reply to a member's status.
     pub(super) fn role_in_reply(&self, to: &[u8], status: &ReplicaStatus) -> HandoffRole {
-        if self.handoff.has_started || status.role != HandoffRole::Leaving {
+        if self.handoff.has_started
+            || self.handoff.is_disk_failing
+            || status.role != HandoffRole::Leaving
+        {
             return self.own_role();
         }
         // While other members keep writing, the checksums may never be equal. A whole fetch is then the proof.

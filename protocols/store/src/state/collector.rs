@@ -68,6 +68,10 @@ pub(crate) struct Collector {
     pub(crate) time_ms: u64,
     /// Maximum memory of the tombstones in bytes.
     pub(crate) budget: usize,
+    /// Number of *cleanups* so far. A cleanup strips one value or drops one tombstone.
+    pub(crate) cleanups: u64,
+    /// Number of cleanups at which the store pauses that work.
+    pub(crate) cleanup_limit: u64,
 }
 
 impl Collector {
@@ -83,7 +87,13 @@ impl Collector {
             floor: Floor::default(),
             time_ms,
             budget,
+            cleanups: 0,
+            cleanup_limit: u64::MAX,
         }
+    }
+
+    pub(crate) const fn is_paused(&self) -> bool {
+        self.cleanups >= self.cleanup_limit
     }
 
     /// Adds a tombstone whose row takes `row_bytes`, and whose age counts from `since`.

@@ -64,6 +64,19 @@ impl Store {
         }
     }
 
+    /// Returns the number of *cleanups* so far. A cleanup strips one expired value or drops one tombstone.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn cleanups(&self) -> u64 {
+        self.collector.cleanups
+    }
+
+    /// Pauses the [cleanups](Self::cleanups) when their number has reached `limit`, so that a disk can keep up.
+    #[doc(hidden)]
+    pub const fn limit_cleanups(&mut self, limit: u64) {
+        self.collector.cleanup_limit = limit;
+    }
+
     /// Returns the place of an item in the queues of tombstones. The item must have no value.
     pub(super) fn tombstone(&self, row: RowId) -> Tombstone {
         place_tombstone(row, &self.table, &self.origins)
@@ -74,6 +87,9 @@ impl Store {
         self.running_time.observe_wall_clock(self.now.wall_ms, self.kept_ms());
         self.revisit_gaps();
         for _ in 0..DROPPED_MAX {
+            if self.collector.is_paused() {
+                break;
+            }
             let queues = [Queue::Expired, Queue::Evicted, Queue::Deleted];
             let mut oldest = queues.into_iter().filter_map(|queue| self.collector.first(queue));
             match oldest.find(|&(tombstone, since)| self.is_old_enough(tombstone, since)) {
@@ -115,6 +131,9 @@ impl Store {
     pub(super) fn enforce_budget(&mut self) -> bool {
         for _ in 0..DROPPED_MAX {
             let Some((tombstone, since)) = self.collector.next_over_budget() else { return false };
+            if self.collector.is_paused() {
+                break;
+            }
             self.drop_tombstone(tombstone.row, since);
         }
         true
@@ -160,6 +179,7 @@ impl Store {
         let written_ms = self.table.last_time(row, &self.origins).ms().min(arrived_ms);
         let floor = &mut self.collector.floor;
         floor.deleted_until_ms = floor.deleted_until_ms.max(written_ms);
+        self.collector.cleanups += 1;
         self.forget(row);
     }
 

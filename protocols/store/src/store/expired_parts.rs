@@ -48,6 +48,9 @@ impl Store {
             let first = self.collector.expired_values.first();
             let due = first.filter(|(ends_at, _)| self.running_time.ms_since(*ends_at) >= GRACE_MS);
             let Some(&(ends_at, row)) = due else { return false };
+            if self.collector.is_paused() {
+                break;
+            }
             let mut item = self.table.item(row).unwrap_or_default();
             if !item.strip(self.now.wall_ms) {
                 // The clock has been set back. The row leaves the queue when the totals have followed.
@@ -55,6 +58,7 @@ impl Store {
             }
             let key = Bytes::copy_from_slice(self.table.key(row).unwrap_or_default());
             self.replace_with_end(Some(row), &key, item, ends_at);
+            self.collector.cleanups += 1;
         }
         true
     }

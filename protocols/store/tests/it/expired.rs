@@ -43,6 +43,24 @@ fn a_value_goes_a_minute_after_its_ttl_and_only_running_time_counts() {
 }
 
 #[test]
+fn cleanups_pause_at_their_limit_and_resume_when_it_is_raised() {
+    let mut world = World::new(1, 1);
+    for key in ["a", "b", "c"] {
+        world.set_until(0, key, SECRET, Some(EPOCH_MS + 1_000));
+    }
+    world.nodes[0].replica.store_mut().limit_cleanups(2);
+    world.run(2 * MINUTE);
+    assert!(holds_secret(&world, 0) && world.nodes[0].replica.wake_at() > 0);
+    world.nodes[0].replica.store_mut().limit_cleanups(4);
+    assert_eq!(world.nodes[0].replica.wake_at(), 0);
+    world.run(1_000);
+    assert!(!holds_secret(&world, 0));
+    world.set_tombstone_budget(0);
+    world.run(2_000);
+    assert_eq!((world.store(0).cleanups(), world.store(0).deleted()), (4, 2));
+}
+
+#[test]
 fn a_stamp_overrules_older_writes_but_loses_to_an_extension() {
     let mut world = World::new(2, 3);
     world.set_until(0, "extended", SECRET, Some(EPOCH_MS + 10_000));

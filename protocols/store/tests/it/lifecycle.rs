@@ -122,6 +122,36 @@ fn whoever_leaves_has_an_heir_when_somebody_has_all_that_it_has() {
     assert!(alone.nodes[0].replica.is_handed_off(), "there is nobody to hope for");
 }
 
+/// Lets node 0 ask for an heir for five seconds, and returns whether it has found one.
+fn finds_heir(world: &mut World) -> bool {
+    for _ in 0..50 {
+        let now = world.now(0);
+        world.nodes[0].replica.request_statuses(now);
+        world.run(100);
+    }
+    !world.nodes[0].replica.lacks_heir()
+}
+
+#[test]
+fn a_member_with_a_failing_disk_fetches_but_is_no_heir() {
+    let mut world = World::new(7, 2);
+    world.nodes[1].replica.set_disk_failing(true);
+    world.set(0, "k", "v");
+    world.nodes[0].replica.start_handoff();
+    assert!(!finds_heir(&mut world) && world.get(1, "k").is_some());
+    world.nodes[1].replica.set_disk_failing(false);
+    assert!(finds_heir(&mut world));
+}
+
+#[test]
+fn a_member_that_no_datagram_reaches_finds_an_heir() {
+    let mut world = trio();
+    world.is_silent = |_, to| to == 0;
+    world.run(15_000);
+    world.nodes[0].replica.start_handoff();
+    assert!(finds_heir(&mut world));
+}
+
 /// Two of three would follow the third if their own clocks did not count.
 #[test]
 fn one_clock_that_jumps_misleads_nobody_else() {

@@ -208,6 +208,37 @@ fn a_copied_store_without_a_vote_is_remembered_until_the_next_vote() {
 }
 
 #[test]
+fn a_copy_is_known_to_have_run_without_voting_until_it_is_replaced() {
+    let folder = Folder::new("idle-copy");
+    let path = folder.0.join(FILE);
+    fs::write(&path, include_bytes!("../../tests/stores/format-1.redb")).unwrap();
+    let was_idle = || {
+        let (disk, _) = open(&folder, Fsync::No).unwrap();
+        let id = disk.copy_id.clone().unwrap();
+        disk.save_idle_copy_id(id.clone());
+        disk.idle_copy_id == id
+    };
+    assert!(!was_idle());
+    let older = fs::read(&path).unwrap();
+    assert!(was_idle());
+    fs::write(&path, older).unwrap();
+    assert!(!was_idle());
+    fs::remove_file(&path).unwrap();
+    assert!(!was_idle());
+}
+
+#[test]
+fn a_half_created_file_is_replaced_only_under_its_temporary_name() {
+    let folder = Folder::new("half-created");
+    let unfinished = folder.0.join("store.redb.creating");
+    fs::write(&unfinished, [0; 8_192]).unwrap();
+    drop(open(&folder, Fsync::No).unwrap());
+    assert!(!unfinished.exists());
+    fs::write(folder.0.join(FILE), [0; 8_192]).unwrap();
+    assert!(matches!(open(&folder, Fsync::No), Err(DiskError::Damaged { .. })));
+}
+
+#[test]
 fn a_full_or_read_only_disk_is_not_reported_as_damage() {
     for (kind, fix) in [
         (io::ErrorKind::StorageFull, "make room on its disk"),

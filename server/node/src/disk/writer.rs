@@ -22,9 +22,9 @@ use super::backup::{SnapshotReply, StoreSnapshot};
 use super::progress::Progress;
 use super::sort::last_changes_by_key;
 use super::{
-    ABOUT, BALLOT_FILE_KEY, BALLOT_KEY, CACHE_LEN, CLOSED_ELSEWHERE, CLOSED_KEY, Fsync, ITEMS,
-    MEMBERS_KEY, ORIGIN_STATE_KEY, POSITION_KEY, ROSTER_FILE_KEY, ROSTER_KEY, creation_time,
-    write_metadata,
+    ABOUT, BALLOT_FILE_KEY, BALLOT_KEY, CACHE_LEN, CLOSED_ELSEWHERE, CLOSED_KEY, Fsync,
+    IDLE_COPY_KEY, ITEMS, MEMBERS_KEY, ORIGIN_STATE_KEY, POSITION_KEY, ROSTER_FILE_KEY, ROSTER_KEY,
+    creation_time, write_metadata,
 };
 
 /// Size of pending changes, in bytes, that triggers a write before the fsync delay has passed.
@@ -33,6 +33,10 @@ const BATCH_LEN_MAX: usize = 32 << 20;
 const FREE_SPACE_DIVISOR: u64 = 8;
 /// Free space in bytes below which the disk counts as full: one large value may need half of that.
 const FULL_BELOW: u64 = 4 << 20;
+/// Size of the file's pages in bytes. A commit copies each page that it changes, however small the change is.
+const PAGE_LEN: u64 = 4 << 10;
+/// Number of cleanups that a commit may have even on a full disk, where they are the way to free pages.
+const CLEANUPS_MIN: u64 = 32;
 /// Interval between checks of the free space while nothing is written.
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Minimum delay before a failed write is retried.
@@ -46,11 +50,21 @@ const SHRINK_FACTOR: usize = 4;
 /// A job for the writer thread.
 #[derive(Debug)]
 pub(super) enum Job {
-    Write { number: u64, changes: Changes },
+    Write {
+        number: u64,
+        changes: Changes,
+    },
     Members(Vec<SocketAddr>),
     Roster(Bytes),
-    Ballot { number: u64, ballot: Bytes },
+    Ballot {
+        number: u64,
+        ballot: Bytes,
+    },
     Snapshot(SnapshotReply),
+    /// Writes the pending changes without waiting for the fsync delay.
+    Flush,
+    /// Records the id of a copy that runs without voting.
+    IdleCopy(String),
 }
 
 /// Free space on the disk in bytes, as of the last check.
@@ -72,6 +86,12 @@ impl FreeSpace {
         self.0.load(Ordering::Relaxed) < FULL_BELOW
     }
 
+    /// Returns how many cleanups fit into one commit without making the disk count as full, if each changes its own page.
+    pub(super) fn cleanup_capacity(&self) -> u64 {
+        let spare = self.0.load(Ordering::Relaxed).saturating_sub(FULL_BELOW);
+        (spare / FREE_SPACE_DIVISOR / PAGE_LEN).max(CLEANUPS_MIN)
+    }
+
     /// Returns how many bytes of pending changes are certain to fit.
     pub(super) fn pending_capacity(&self) -> usize {
         usize::try_from(self.0.load(Ordering::Relaxed) / FREE_SPACE_DIVISOR).unwrap_or(usize::MAX)
@@ -88,19 +108,24 @@ struct PendingChanges {
     members: Option<Vec<SocketAddr>>,
     roster: Option<Bytes>,
     ballot: Option<Bytes>,
+    idle_copy_id: Option<String>,
     /// Requests for a snapshot, which must contain these changes.
     snapshots: Vec<SnapshotReply>,
     /// Number of the last change.
     last: Option<u64>,
     /// Total size of the changes, in bytes.
     len: usize,
+    is_flushing: bool,
     is_closing: bool,
 }
 
 impl PendingChanges {
     fn add(&mut self, job: Job) {
-        self.since.get_or_insert_with(now);
         match job {
+            // The changes have been written already.
+            Job::Flush if self.since.is_none() => return,
+            Job::Flush => self.is_flushing = true,
+            Job::IdleCopy(id) => self.idle_copy_id = Some(id),
             Job::Write { number, changes } => {
                 self.last = Some(number);
                 self.len += changes.size();
@@ -114,6 +139,7 @@ impl PendingChanges {
                 (self.last, self.ballot) = (Some(number), Some(ballot));
             }
         }
+        self.since.get_or_insert_with(now);
     }
 }
 
@@ -236,14 +262,14 @@ impl Writer {
 
     /// Returns the time until the pending changes must be written.
     fn due_in(&self) -> Duration {
-        let PendingChanges { since, len, is_closing, ref ballot, .. } = self.pending;
+        let PendingChanges { since, len, is_flushing, is_closing, ref ballot, .. } = self.pending;
         if is_closing {
             return Duration::ZERO;
         }
         if let Some((_, retry_at)) = self.failure {
             return retry_at.saturating_duration_since(now());
         }
-        let is_awaited = ballot.is_some() || !self.pending.snapshots.is_empty();
+        let is_awaited = is_flushing || ballot.is_some() || !self.pending.snapshots.is_empty();
         if len > BATCH_LEN_MAX.min(self.free_space.pending_capacity()) || is_awaited {
             return Duration::ZERO;
         }
@@ -326,6 +352,9 @@ impl Writer {
             if let Some(ballot) = &pending.ballot {
                 about.insert(BALLOT_KEY, &ballot[..])?;
                 about.insert(BALLOT_FILE_KEY, self.creation_time.as_bytes())?;
+            }
+            if let Some(id) = &pending.idle_copy_id {
+                about.insert(IDLE_COPY_KEY, id.as_bytes())?;
             }
             about.insert(POSITION_KEY, &position.to_bytes()[..])?;
             if pending.is_closing {

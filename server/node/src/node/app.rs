@@ -175,6 +175,7 @@ impl KvApp {
             roster: &self.roster,
             name_conflicts: &self.name_conflicts,
             is_leaving: self.leave.has_begun(),
+            has_catalog: self.directory.is_serving(),
             cells: &self.directory.cells,
         }
     }
@@ -439,6 +440,11 @@ impl KvApp {
 
     pub(super) fn ending(&self, node: &Node) -> Ending {
         self.leave.ending(node)
+    }
+
+    /// Returns whether a client has been sent the report of the leave.
+    pub(super) const fn has_reported_leave(&self) -> bool {
+        self.leave.has_replied
     }
 
     fn on_attempt_finished(&mut self, node: &mut Node, seed: SocketAddr) {

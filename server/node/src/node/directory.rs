@@ -89,6 +89,11 @@ impl Directory {
         }
     }
 
+    /// Returns whether the catalog has been published, so that lookups get answers.
+    pub(super) fn is_serving(&self) -> bool {
+        self.phase == StartPhase::Serving
+    }
+
     /// Subscribes to the catalog.
     pub(super) fn watch(&self) -> watch::Receiver<Arc<Catalog>> {
         self.catalog.subscribe()

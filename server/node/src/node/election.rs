@@ -39,6 +39,8 @@ pub(crate) struct Elector {
     awaited_change: Option<u64>,
     /// The id of the store's copy, while the node waits for the other voters' epochs because its vote may be outdated.
     copy_id: Option<String>,
+    /// Whether the store has no vote, and has run without voting since the doubt arose.
+    pub(super) is_new_voter: bool,
     expected: usize,
     /// Number of leader changes.
     pub(super) changes: u64,
@@ -73,7 +75,7 @@ impl Elector {
             }
         });
         let copy_id = if is_recovering { copy_id } else { None };
-        Self { seat, awaited_change: None, copy_id, expected, changes: 0 }
+        Self { seat, awaited_change: None, copy_id, is_new_voter: false, expected, changes: 0 }
     }
 
     /// Handles an event of the node. Returns `true` if the event concerns only the election.

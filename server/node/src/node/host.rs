@@ -41,8 +41,11 @@ pub(super) trait Host: Debug {
 /// The writing side of a node's disk. The methods are those of [`Disk`], and none of them blocks.
 pub(super) trait StoreDisk: Debug {
     fn pending_len_max(&self) -> usize;
+    fn pending_cleanups_max(&self) -> u64;
     fn write(&mut self, changes: Changes) -> u64;
+    fn flush(&self);
     fn write_ballot(&mut self, ballot: Bytes) -> u64;
+    fn save_idle_copy_id(&self, id: String);
     fn save_members(&self, members: Vec<SocketAddr>);
     fn save_roster(&self, roster: Bytes);
     fn request_snapshot(&self, reply: SnapshotReply);
@@ -55,6 +58,18 @@ impl StoreDisk for Disk {
 
     fn write(&mut self, changes: Changes) -> u64 {
         self.write(changes)
+    }
+
+    fn pending_cleanups_max(&self) -> u64 {
+        self.pending_cleanups_max()
+    }
+
+    fn flush(&self) {
+        self.flush();
+    }
+
+    fn save_idle_copy_id(&self, id: String) {
+        self.save_idle_copy_id(id);
     }
 
     fn write_ballot(&mut self, ballot: Bytes) -> u64 {

@@ -30,6 +30,8 @@ pub(super) struct Leave {
     limit: Duration,
     step: Step,
     is_aborted: bool,
+    /// Whether a client has been sent the report.
+    pub(super) has_replied: bool,
     /// Requests that wait for the report.
     replies: Vec<oneshot::Sender<LeaveReport>>,
 }
@@ -50,6 +52,7 @@ impl Leave {
             limit: limit.unwrap_or(LEAVE_LIMIT),
             step: Step::Staying,
             is_aborted: false,
+            has_replied: false,
             replies: Vec::new(),
         }
     }
@@ -151,7 +154,7 @@ impl Leave {
         }
         for reply in self.replies.drain(..) {
             // The receiver is gone if the client has given up.
-            let _ = reply.send(report);
+            self.has_replied |= reply.send(report).is_ok();
         }
     }
 }

@@ -211,10 +211,24 @@ fn run_loop(
     }
     let ending =
         runtime.app().0.as_ref().map_or(Ending::Left, |it| it.app.ending(runtime.node(key)));
+    let has_reported = runtime.app().0.as_ref().is_some_and(|it| it.app.has_reported_leave());
     // Closes the reply channels of pending requests.
     drop(runtime);
     http_server.into_iter().for_each(HttpServer::close);
+    if has_reported {
+        keep_container_alive();
+    }
     ended.map(|()| ending).map_err(|source| NodeError::System { what: "wait for events", source })
+}
+
+/// Gives a `kv-demo leave` in the node's container the time to print its report, because the kernel kills all processes
+/// of a container when the first one ends. The command finishes as soon as it finds the HTTP port closed.
+fn keep_container_alive() {
+    /// The node is process 1, or follows an init such as tini. Outside a container, the kernel's threads take these ids.
+    const FIRST_PROCESSES: u32 = 16;
+    if std::process::id() <= FIRST_PROCESSES {
+        std::thread::sleep(std::time::Duration::from_millis(500));
+    }
 }
 
 /// Opens the store of the node's keys. Returns the node's parameters, with the keys that it had when it stopped.
@@ -306,6 +320,7 @@ fn open_store(
         storage.data_dir.as_ref().map(|folder| Disk::open(folder, storage.fsync, on_synced));
     let opened = opened.transpose()?.map(|(disk, saved)| OpenedDisk {
         copy_id: disk.copy_id.clone(),
+        idle_copy_id: disk.idle_copy_id.clone(),
         roster: disk.roster.clone(),
         disk: Box::new(disk),
         saved,

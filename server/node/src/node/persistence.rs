@@ -34,6 +34,8 @@ struct QueuedChange {
     len: usize,
     /// Time from which on acknowledgements wait for this change.
     overdue_at: Instant,
+    /// Number of the store's cleanups up to this change.
+    cleanups: u64,
 }
 
 /// The disk, and the changes queued for it.
@@ -48,6 +50,10 @@ pub(crate) struct Persistence {
     /// The changes after `saved`, the oldest first.
     unsaved: VecDeque<QueuedChange>,
     unsaved_len: usize,
+    /// Number of the store's cleanups that are durable.
+    saved_cleanups: u64,
+    /// Number of the store's cleanups when the disk was last flushed for them.
+    flushed_cleanups: u64,
     /// Time of the last call of [`save`](Self::save), which the event loop makes in every turn.
     now: Instant,
     /// Time at which the current batch is queued.
@@ -65,6 +71,8 @@ impl Persistence {
             saved: 0,
             unsaved: VecDeque::new(),
             unsaved_len: 0,
+            saved_cleanups: 0,
+            flushed_cleanups: 0,
             now: Instant::ZERO,
             save_at: None,
             fault: None,
@@ -94,6 +102,22 @@ impl Persistence {
         self.save_at
     }
 
+    /// Limits the store's cleanups to those that fit into one commit, and requests that commit when the limit is reached.
+    ///
+    /// Keys that expire together may lie on every page of the file, so a single commit would need a second copy of the file.
+    /// Each of several smaller commits reuses the pages that the earlier ones have freed.
+    pub(super) fn pace_cleanups(&mut self, store: &mut Store) {
+        let limit = self.saved_cleanups.saturating_add(self.disk.pending_cleanups_max());
+        // A failing disk may never confirm a commit, and the tombstones must not fill the memory meanwhile.
+        let is_urgent = self.fault.is_some() && store.tombstone_bytes() > store.tombstone_budget();
+        store.limit_cleanups(if is_urgent { u64::MAX } else { limit });
+        if store.cleanups() >= limit && self.flushed_cleanups <= self.saved_cleanups {
+            self.flushed_cleanups = store.cleanups();
+            self.save_now(store);
+            self.disk.flush();
+        }
+    }
+
     /// Queues the store's changes for the disk, if the batch is due.
     pub(super) fn save(&mut self, now: Instant, store: &mut Store) {
         self.now = now;
@@ -114,7 +138,8 @@ impl Persistence {
             let len = changes.size();
             self.queued = self.disk.write(changes);
             let overdue_at = self.now + self.fsync.max_delay() + OVERDUE_AFTER;
-            self.unsaved.push_back(QueuedChange { number: self.queued, len, overdue_at });
+            let cleanups = store.cleanups();
+            self.unsaved.push_back(QueuedChange { number: self.queued, len, overdue_at, cleanups });
             self.unsaved_len += len;
         }
     }
@@ -142,7 +167,10 @@ impl Persistence {
         self.fault = fault;
         self.saved = number.max(self.saved);
         let ready = self.unsaved.iter().take_while(|change| change.number <= number).count();
-        self.unsaved_len -= self.unsaved.drain(..ready).map(|change| change.len).sum::<usize>();
+        for change in self.unsaved.drain(..ready) {
+            self.unsaved_len -= change.len;
+            self.saved_cleanups = change.cleanups;
+        }
     }
 
     pub(super) fn save_roster(&self, roster: Bytes) {
@@ -202,7 +230,7 @@ mod tests {
         let mut disk = Persistence::new(Box::new(disk), Fsync::No);
         (disk.queued, disk.unsaved_len) = (2, UNSAVED_MAX + 2);
         let overdue_at = Instant::ZERO + Duration::from_secs(30);
-        let change = |(number, len)| QueuedChange { number, len, overdue_at };
+        let change = |(number, len)| QueuedChange { number, len, overdue_at, cleanups: 0 };
         disk.unsaved.extend([(1, UNSAVED_MAX), (2, 2)].map(change));
         let (reply, mut answer) = oneshot::channel();
         let version = Version { at: kv_store::hlc::Hlc::ZERO, origin: Bytes::new() };

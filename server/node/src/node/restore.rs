@@ -21,6 +21,8 @@ pub(super) struct OpenedDisk {
     pub(super) roster: Bytes,
     /// Identifies the store if it is a copy or has lost data, so that its vote may be outdated.
     pub(super) copy_id: Option<String>,
+    /// The `copy_id` with which the store last ran without voting, or an empty string.
+    pub(super) idle_copy_id: String,
 }
 
 /// Secret random numbers for the parts of a node.
@@ -57,6 +59,12 @@ pub(super) fn restore(
         opened.as_ref().map(|it| Roster::restore(time.now, it.roster.clone())).unwrap_or_default();
     let vote = opened.as_ref().map(|it| it.saved.ballot.clone()).unwrap_or_default();
     let mut copy_id = opened.as_ref().and_then(|it| it.copy_id.clone());
+    let was_idle = opened.as_ref().is_some_and(|it| copy_id.as_ref() == Some(&it.idle_copy_id));
+    if let (Some(opened), Some(id)) = (&opened, &copy_id)
+        && candidacy.as_ref().is_none_or(|it| !it.algorithm.is_agreed())
+    {
+        opened.disk.save_idle_copy_id(id.clone());
+    }
     let disk = opened.map(|it| (Persistence::new(it.disk, storage.fsync), it.saved));
     let mut store_service = StoreService::new(node, time, seeds.store, storage.limits(), disk)
         .map_err(|error| foreign(error.to_string()))?;
@@ -78,7 +86,9 @@ pub(super) fn restore(
             if vote.is_empty() { Ok(Ballot::default()) } else { Ballot::from_bytes(&vote) };
         let ballot =
             ballot.map_err(|error| foreign(format!("its last vote cannot be read: {error}")))?;
-        elector = Some(Elector::new(node, time.now, candidacy, ballot, copy_id, seeds.election));
+        let mut started = Elector::new(node, time.now, candidacy, ballot, copy_id, seeds.election);
+        started.is_new_voter = was_idle && vote.is_empty();
+        elector = Some(started);
     }
     Ok(RestoredNode { started_at: time.now, store_service, members, roster, elector })
 }

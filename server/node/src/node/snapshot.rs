@@ -17,7 +17,7 @@ use super::leader::{self, LeaderError};
 use super::metrics;
 use super::name_conflicts::NameConflicts;
 use super::roster::Roster;
-use super::startup::{Startup, silent_nodes};
+use super::startup::Startup;
 use super::status::status_view;
 use super::store_service::StoreService;
 use super::unready::Unready;
@@ -41,6 +41,7 @@ pub(crate) struct NodeSnapshot<'a> {
     pub(super) roster: &'a Roster,
     pub(super) name_conflicts: &'a NameConflicts,
     pub(super) is_leaving: bool,
+    pub(super) has_catalog: bool,
     /// The cell to which this node forwards requests.
     pub(super) cells: &'a Arc<CellChoice>,
 }
@@ -70,14 +71,13 @@ impl NodeSnapshot<'_> {
         if replica.is_behind() {
             return Some(Unready::Fetching);
         }
-        // A node that was alone has met others. After the startup one answer is enough, or every newcomer would make the
-        // established nodes unready.
-        if replica.members() > 0 && replica.silent_members() == replica.members() {
-            return Some(Unready::SilentNodes(silent_nodes(replica)));
+        if !self.has_catalog {
+            return Some(Unready::NoCatalog);
         }
         // A doubtful vote stops a rolling migration before it has silenced a majority. But if all live voters were restored,
-        // they must be ready, because a supervisor may start the next voter only then.
-        let elector = self.elector?;
+        // they must be ready, because a supervisor may start the next voter only then. So must a new voter, which silences
+        // nobody, and waits for voters that the rest of the rollout has yet to turn on.
+        let elector = self.elector.filter(|elector| !elector.is_new_voter)?;
         let doubt = elector.doubt(self.node)?;
         elector.sees_active_voter(self.node).then_some(Unready::DoubtfulVote(doubt))
     }

@@ -211,7 +211,7 @@ impl Startup {
 }
 
 /// Returns the live nodes that have not sent the status of their stores.
-pub(super) fn silent_nodes(replica: &Replica) -> Vec<NodeName> {
+fn silent_nodes(replica: &Replica) -> Vec<NodeName> {
     replica.silent_names().filter_map(|name| NodeName::new(name).ok()).collect()
 }
 

@@ -88,10 +88,11 @@ impl StoreService {
     ) -> Result<Self, WireError> {
         let name = node.local().name.as_bytes();
         let has_channels = node.params().rumor_mode.has_channels();
-        let (disk, saved) = disk.unzip();
+        let (mut disk, saved) = disk.unzip();
         let mut store = restore_store(name, time, seed, limits, saved.unwrap_or_default())?;
-        if disk.is_some() {
+        if let Some(disk) = &mut disk {
             store.keep_changes();
+            disk.pace_cleanups(&mut store);
         }
         let replica = Replica::new(store, seed);
         Ok(Self {
@@ -378,6 +379,7 @@ impl StoreService {
                 disk.save_now(self.replica.store_mut());
             }
             disk.save(now, self.replica.store_mut());
+            disk.pace_cleanups(self.replica.store_mut());
             let is_in_progress = self.replica.store().has_bulk_writes();
             self.bulk_writes.on_queued(is_in_progress, has_bulk_progress, disk.awaited_change());
         }
@@ -425,6 +427,7 @@ impl StoreService {
     /// Handles a report of the writer thread: changes up to `number` are durable, and the disk may be failing.
     pub(crate) fn on_saved(&mut self, number: u64, fault: Option<HostFault>) {
         self.disk.iter_mut().for_each(|disk| disk.on_saved(number, fault));
+        self.replica.set_disk_failing(self.disk_fault().is_some());
     }
 
     /// Broadcasts the local writes since the last call, within the rate limits.

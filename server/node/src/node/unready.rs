@@ -26,6 +26,7 @@ pub(super) enum Unready {
     /// These nodes have gone without an answer, and no other member has answered since.
     GoneNodes(Vec<NodeName>),
     Fetching,
+    NoCatalog,
     Host(HostFault),
     TooManyWriters,
     DoubtfulVote(VoteDoubt),
@@ -70,6 +71,7 @@ impl fmt::Display for Unready {
                 list(nodes, None)
             ),
             Self::Fetching => f.write_str("the node is still fetching what others have written"),
+            Self::NoCatalog => f.write_str("the node is still fetching the service catalog"),
             Self::Host(fault) => fault.fmt(f),
             Self::TooManyWriters => f.write_str("the store has too many writers to accept this one: delete the keys of departed nodes"),
             Self::DoubtfulVote(doubt) => doubt.fmt(f),

@@ -20,6 +20,7 @@ struct Content {
     roster: Bytes,
     ballot: Bytes,
     copy_id: Option<String>,
+    idle_copy_id: String,
     is_closed: bool,
     was_opened: bool,
 }
@@ -40,8 +41,17 @@ pub(super) struct MemoryDisk(Rc<RefCell<DiskState>>);
 impl MemoryDisk {
     pub(super) fn open(&self) -> OpenedDisk {
         let state = &mut *self.0.borrow_mut();
-        let Content { records, known, members, roster, ballot, copy_id, is_closed, .. } =
-            state.durable.clone();
+        let Content {
+            records,
+            known,
+            members,
+            roster,
+            ballot,
+            copy_id,
+            idle_copy_id,
+            is_closed,
+            ..
+        } = state.durable.clone();
         (state.unsynced, state.written, state.durable.is_closed) = (None, 0, false);
         state.durable.was_opened = true;
         let saved = Saved {
@@ -51,7 +61,7 @@ impl MemoryDisk {
             members,
             ballot,
         };
-        OpenedDisk { disk: Box::new(self.clone()), saved, roster, copy_id }
+        OpenedDisk { disk: Box::new(self.clone()), saved, roster, copy_id, idle_copy_id }
     }
 
     pub(super) fn was_opened(&self) -> bool {
@@ -124,6 +134,17 @@ impl StoreDisk for MemoryDisk {
     fn write_ballot(&mut self, ballot: Bytes) -> u64 {
         self.change(|content| (content.ballot, content.copy_id) = (ballot, None));
         self.next_number()
+    }
+
+    fn pending_cleanups_max(&self) -> u64 {
+        u64::MAX
+    }
+
+    // This disk delays no sync.
+    fn flush(&self) {}
+
+    fn save_idle_copy_id(&self, id: String) {
+        self.change(|content| content.idle_copy_id = id);
     }
 
     fn save_members(&self, members: Vec<SocketAddr>) {
