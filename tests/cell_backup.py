@@ -239,7 +239,7 @@ def two_restores(context):
         operate(server, "backup", file)
     with empty_server(context, "new") as server, limited_link(server, upload=0, delay=0.05) as (address, _):
         first = context.spawn("first", context.program, "cell", "restore", file, "--http", address)
-        wait_until(lambda: server.get("/v1/kv/?keys").ok, "the first restore has written a key")
+        wait_until(lambda: server.get("/v1/kv/m/1").ok, "the first restore has written a key")
         first.send_signal(signal.SIGSTOP)
         expect("another restore" in operate(server, "restore", file).stderr, "the second restore has not waited")
         first.send_signal(signal.SIGCONT)

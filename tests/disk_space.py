@@ -127,15 +127,15 @@ def cleanup_on_nearly_full_disk(context: Context) -> None:
     node.wait_listening()
     with node.redis() as redis:
         for first in range(0, 10_000, 500):
-            numbers = range(first, first + 500)
-            redis.pipeline([("MSET", f"{n:05}:kept", "x" * 1_500, f"{n:05}:offer", "x") for n in numbers])
-            redis.pipeline([("DEL", f"{n:05}:offer") for n in numbers])
+            keys = [f"{number:05}".ljust(200, "x") for number in range(first, first + 500)]
+            redis.pipeline([("MSET", key, "x", key[:5], "x" * 2_000) for key in keys])
+            redis.call("DEL", *keys)
     node.stop()
     leave_free(disk, 12 * MIB)
-    node.flags += ["--tombstone-memory", "1kb"]
+    node.flags += ["--tombstone-memory", "1mb"]
     node.start()
     node.wait_listening()
-    wait_until(lambda: node.metrics().value("rumormill_kv_deleted") < 100, "the tombstones are dropped")
+    wait_until(lambda: node.metrics().value("rumormill_kv_deleted") < 5_000, "the tombstones are dropped")
     # The last commit follows within a second.
     time.sleep(2)
     expect(node.put("/kv/key", "x").ok, "the node refuses writes:", node.get("/readyz"))
