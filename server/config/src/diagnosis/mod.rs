@@ -37,7 +37,8 @@ use crate::membership::problems::{Problem, Problems};
 /// The start of a line in which a node names the members that it awaits. The fix follows after the last colon.
 pub const WAITS_FOR: &str = "the node waits for ";
 /// The words with which a node refuses to forward a request to a server in `--cell`.
-pub const OTHER_CELL: &str = "it belongs to another cell than the one that this node uses";
+pub const OTHER_CELL: &str = "it belongs to another cell than the one that this node uses. List the servers of only one \
+     cell in --cell, and restart the node";
 
 /// Maximum number of members named in a finding.
 const NAMED_MAX: usize = 5;

@@ -79,7 +79,8 @@ fn each_trouble_is_named_with_its_way_out() {
     alone.changes.push(change(0, ChangeKind::SeedFailed, "10.0.0.9:7946", "refused"));
     assert!(say(&alone).starts_with("10.0.0.9:7946 does not answer: refused"));
 
-    let blocked = evidence(&[("b", Reach::DatagramsOnly), ("c", Reach::Both)]);
+    let mut blocked = evidence(&[("b", Reach::DatagramsOnly), ("c", Reach::Both)]);
+    blocked.view.members[1].rtt_us = Some(500);
     assert!(say(&blocked).ends_with("open TCP to 10.0.0.2:7946 in the firewalls between"));
     let all = evidence(&[("b", Reach::StreamsOnly), ("c", Reach::StreamsOnly)]);
     assert!(say(&all).contains("b and c") && say(&all).contains("let this host send UDP"));
@@ -127,6 +128,9 @@ fn members_that_died_are_named_and_nothing_that_follows_from_it() {
         "check whether they run, and whether the network and its firewalls let UDP and TCP through to 10.0.0.2:7946 \
          and to the others",
     );
+    // Only a member that has never answered may have a wrong address.
+    assert!(diagnose(&evidence)[0].fix.ends_with("correct it with --advertise"));
+    evidence.view.members.iter_mut().for_each(|member| member.rtt_us = Some(500));
     assert_eq!(diagnose(&evidence), std::slice::from_ref(&cut));
 
     // A port blocked long before is a fault of its own.

@@ -26,6 +26,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, Request, StatusCode, Uri, header};
 use axum::response::Response;
 use http_body_util::{BodyExt as _, Limited};
+use kv_config::diagnosis::OTHER_CELL;
 use rumormill_host::blocking::{BlockingParams, WAIT_MAX};
 use rumormill_host::forward::{AGENT, Pool, RULES_REQUIRED, SendError, Upstream};
 use rumormill_host::guard::{
@@ -201,14 +202,16 @@ struct CellServer<'a> {
 
 /// Reason why a connection cannot be opened, in one line.
 enum ConnectError {
-    /// The server's TLS or its cell does not match the node's, which no retry repairs.
-    Mismatch(String),
+    /// TLS has failed for a reason that no retry repairs.
+    Tls(String),
+    /// The server belongs to another cell than the chosen one.
+    OtherCell,
     Other(String),
 }
 
 impl From<io::Error> for ConnectError {
     fn from(error: io::Error) -> Self {
-        explain_failure(&error).map_or_else(|| Self::Other(error.to_string()), Self::Mismatch)
+        explain_failure(&error).map_or_else(|| Self::Other(error.to_string()), Self::Tls)
     }
 }
 
@@ -251,8 +254,10 @@ enum Attempt {
     Unable(Response),
     /// The server has not served the request, for this reason, and another server may get it.
     Unserved(String),
-    /// The server has not received the request, because of this mismatch, which no retry repairs.
-    Mismatch(String),
+    /// The server has not received the request, because TLS has failed for this reason, which no retry repairs.
+    TlsFailed(String),
+    /// The server has not received the request, because it belongs to another cell.
+    OtherCell,
     /// The write may have been applied, and must not be sent again, for this reason.
     Lost(&'static str),
 }
@@ -260,7 +265,8 @@ enum Attempt {
 impl From<ConnectError> for Attempt {
     fn from(error: ConnectError) -> Self {
         match error {
-            ConnectError::Mismatch(why) => Self::Mismatch(why),
+            ConnectError::Tls(why) => Self::TlsFailed(why),
+            ConnectError::OtherCell => Self::OtherCell,
             ConnectError::Other(why) => Self::Unserved(why),
         }
     }
@@ -348,7 +354,7 @@ impl ForwardedRequest {
         loop {
             let servers = servers(state, access, self.has_token()).await?;
             let mut why = "none of its servers is there".to_owned();
-            let (mut unable_servers, mut mismatches) = (0, 0);
+            let (mut unable_servers, mut tls_failures, mut strangers) = (0, 0, 0);
             if servers.is_empty() {
                 contact.note_failure(Instant::now(), self.served_at);
                 require_contact(state, access, &servers).await?;
@@ -366,9 +372,13 @@ impl ForwardedRequest {
                         contact.note_failure(Instant::now(), self.served_at);
                         why = format!("{server}: {reason}");
                     }
-                    Attempt::Mismatch(reason) => {
+                    Attempt::TlsFailed(reason) => {
                         why = format!("{server}: {reason}");
-                        mismatches += 1;
+                        tls_failures += 1;
+                    }
+                    Attempt::OtherCell => {
+                        why = format!("{server}: {OTHER_CELL}");
+                        strangers += 1;
                     }
                     Attempt::Lost(reason) => {
                         contact.note_failure(Instant::now(), self.served_at);
@@ -386,14 +396,14 @@ impl ForwardedRequest {
             }
             // A blocking query may run for minutes yet, and must not end with this round's error.
             unable = unable.filter(|_| !self.retry.is_read());
-            if mismatches > 0 && mismatches == servers.len() {
+            if tls_failures > 0 && tls_failures == servers.len() {
                 // Another status than 500 keeps clients from retrying, and from taking this for a cell without a leader.
                 let why = format!(
                     "the node cannot connect to its cell, so correct the flags of either: {why}"
                 );
                 return Err(HttpError::new(StatusCode::BAD_GATEWAY, why));
             }
-            if self.is_status || is_late {
+            if self.is_status || is_late || strangers > 0 && strangers == servers.len() {
                 return Err(HttpError::internal(format!("no server of the cell serves: {why}")));
             }
             sleep(RETRY_PAUSE).await;
@@ -421,7 +431,7 @@ impl ForwardedRequest {
         if status.is_none() && !self.retry.is_read() {
             let (given, refusal) = match check_server(&self.head, target, choice).await {
                 Ok(checked) => checked,
-                Err(why) => return Attempt::Mismatch(why),
+                Err(why) => return Attempt::TlsFailed(why),
             };
             if let Some(refusal) = refusal {
                 return self.judge(server, choice, refusal);
@@ -445,7 +455,7 @@ impl ForwardedRequest {
                 self.judge(server, choice, answer)
             }
             Ok(Err(error)) if self.retry.is_read() && error.is_tls_failure => {
-                Attempt::Mismatch(error.reason)
+                Attempt::TlsFailed(error.reason)
             }
             Ok(Err(SendError { reason, unsent: Some(body), .. })) => {
                 self.retry.cancel_attempt(body);
@@ -642,7 +652,7 @@ fn spawn_probe(state: &HttpState, access: &CellAccess, server: &CellServer<'_>) 
                 let response = upstream.send(&head, Body::empty()).await;
                 response.err().is_none_or(|error| error.is_tls_failure)
             }
-            Err(error) => matches!(error, ConnectError::Mismatch(_)),
+            Err(error) => matches!(error, ConnectError::Tls(_)),
         };
         if is_reached {
             choice.contact.note_reached(Instant::now());
@@ -678,8 +688,8 @@ async fn check_server(
     let ask = async {
         let answer = match server.connect().await {
             Ok(mut upstream) => upstream.send(&check, Body::empty()).await,
-            Err(ConnectError::Mismatch(why)) => return Err(why),
-            Err(ConnectError::Other(_)) => return Ok(None),
+            Err(ConnectError::Tls(why)) => return Err(why),
+            Err(ConnectError::OtherCell | ConnectError::Other(_)) => return Ok(None),
         };
         let (head, body) = match answer {
             Ok(mut answer) => {

@@ -8,7 +8,6 @@ use axum::body::{Body, to_bytes};
 use axum::http::request::Parts;
 use axum::http::{Request, StatusCode};
 use axum::response::Response;
-use kv_config::diagnosis::OTHER_CELL;
 use kv_config::member_role::{LOST_CELL, SERVED_CELL};
 use rumormill_host::forward::Upstream;
 use serde_json::Value;
@@ -51,7 +50,7 @@ pub(super) async fn check_cell(
     let ask = async {
         let sent = upstream.send(&check_head(head, "/v1/agent/self"), Body::empty()).await;
         let mut response = sent.map_err(|error| match error.is_tls_failure {
-            true => ConnectError::Mismatch(error.reason),
+            true => ConnectError::Tls(error.reason),
             false => ConnectError::Other(error.reason),
         })?;
         note_response(choice, server.addr, &mut response);
@@ -68,12 +67,7 @@ pub(super) async fn check_cell(
             CellMatch::Same => {}
             // The idle connections lead to servers of the lost cell.
             CellMatch::Successor => server.pool.clear(),
-            CellMatch::Other => {
-                let why = format!(
-                    "{OTHER_CELL}. List the servers of only one cell in --cell, and restart the node"
-                );
-                return Err(ConnectError::Mismatch(why));
-            }
+            CellMatch::Other => return Err(ConnectError::OtherCell),
         }
         upstream.wait_until_idle().await;
         Ok(None)
