@@ -232,7 +232,7 @@ def interrupted(context):
 
 
 def two_restores(context):
-    """A restore waits while another one has the turn, and a restore that has lost its turn neither writes nor rolls back."""
+    """A restore waits while another one has the turn, and a restore that has lost its turn rolls nothing back."""
     file, filling = context.folder / "backup.json", Filling(6, 512)
     with empty_server(context, "original") as server:
         filling.write(server)
@@ -243,7 +243,7 @@ def two_restores(context):
         first.send_signal(signal.SIGSTOP)
         expect("another restore" in operate(server, "restore", file).stderr, "the second restore has not waited")
         first.send_signal(signal.SIGCONT)
-        expect(first.wait() != 0 and "may be partial" in first.log(), "the first restore has gone on:", first.log())
+        expect(first.wait() == 0, "the first restore has not taken a new turn:", first.log())
         filling.check(server)
         expect(not server.get("/v1/session/list").json(), "a session is left")
 

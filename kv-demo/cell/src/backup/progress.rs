@@ -50,7 +50,7 @@ impl Progress {
 pub(crate) struct RestoreProgress {
     progress: Progress,
     state: Arc<Mutex<RestoreState>>,
-    /// `None` while the backup is being read.
+    /// `None` until the restore has got the turn.
     turn: Option<Turn>,
 }
 
@@ -115,8 +115,14 @@ impl RestoreProgress {
 
     /// Waits until no other restore runs. Call this before reading from the cell.
     pub(super) fn wait_for_turn(&mut self, client: &Client) -> Result<(), ClientError> {
+        self.turn = None;
         self.turn = Some(Turn::take(client)?);
         Ok(())
+    }
+
+    /// Returns whether the restore had the turn, and was then out of touch with the cell for too long.
+    pub(super) fn has_lost_turn(&self) -> bool {
+        self.turn.as_ref().is_some_and(Turn::is_lost)
     }
 
     /// Sets the size in bytes of all names and values in the backup.

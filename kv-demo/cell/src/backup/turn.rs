@@ -12,11 +12,11 @@ use rumormill_lock::{ClientError, Standing};
 use serde::Deserialize;
 
 const SESSION_NAME: &str = "kv-demo cell restore";
-/// Time after which a killed restore loses its turn. Servers that are set up like Consul allow no shorter TTL.
+/// Time after which a killed restore loses its turn, unless `--session-ttl-min` demands more.
 const SESSION_TTL: Duration = Duration::from_secs(10);
+/// No longer TTL is tried, because a killed restore would block its repetition for that long.
+const SESSION_TTL_MAX: Duration = Duration::from_secs(80);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Number of polls after which another restore is known to be alive. They outlast its TTL, even across a change of leader.
-const POLLS_MAX: usize = 100;
 
 /// The right to restore, which ends when this value is dropped.
 #[derive(Debug)]
@@ -38,14 +38,19 @@ struct ListedSession {
 impl Turn {
     /// Waits a bounded time until all earlier restores have ended.
     pub(super) fn take(client: &Client) -> Result<Self, ClientError> {
-        let session = match client.open_session(SESSION_NAME, SESSION_TTL) {
-            Err(refusal @ ClientError::Refused { .. }) => return Ok(Self::Unchecked(refusal)),
-            opened => opened?,
+        let mut ttl = SESSION_TTL;
+        let session = loop {
+            match client.open_session(SESSION_NAME, ttl) {
+                Err(ClientError::Refused { status: 400, .. }) if ttl < SESSION_TTL_MAX => ttl *= 2,
+                Err(refusal @ ClientError::Refused { .. }) => return Ok(Self::Unchecked(refusal)),
+                opened => break opened?,
+            }
         };
         let mut restores = read_sessions(client, "list")?;
         restores.retain(|listed| listed.name == SESSION_NAME);
         restores.sort_unstable_by_key(|listed| listed.create_index);
-        let mut polls = 0..POLLS_MAX;
+        // This outlasts the session of a killed restore, even if a new leader starts its TTL again.
+        let mut polls = 0..(ttl * 5 / 2).as_millis() / POLL_INTERVAL.as_millis();
         for earlier in restores.iter().take_while(|listed| listed.id != session.id()) {
             tell("another restore is running, or was killed just now: waiting for it to end");
             while !read_sessions(client, &format!("info/{}", earlier.id))?.is_empty() {
@@ -75,6 +80,10 @@ impl Turn {
                 }
             }
         }
+    }
+
+    pub(super) fn is_lost(&self) -> bool {
+        matches!(self, Self::Held(session) if session.standing() == Standing::Expired)
     }
 
     /// Gives up the turn, for a process that exits without running destructors.
