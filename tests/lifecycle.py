@@ -262,12 +262,12 @@ def leaving_leader(context: Context) -> None:
         for name in "abc":
             flags = ("--election", algorithm, "--expect", "3")
             nodes.append(context.node(f"{algorithm}-{name}", *flags, join=nodes[:1], data_dir=disk / name))
-        expect_new_leader_during_leave(nodes, disk)
+        expect_new_leader_during_leave(context, nodes, disk)
         for node in nodes:
             node.kill()
 
 
-def expect_new_leader_during_leave(nodes: list[Node], disk: Path) -> None:
+def expect_new_leader_during_leave(context: Context, nodes: list[Node], disk: Path) -> None:
     def find_leader() -> Node | None:
         names = {node.get("/leader").json()["leader"] for node in nodes}
         return next((node for node in nodes if names == {node.name}), None)
@@ -279,7 +279,7 @@ def expect_new_leader_during_leave(nodes: list[Node], disk: Path) -> None:
     # The disk counts as full, so nobody is an heir, but it still has room for votes.
     run("mount", "-o", f"remount,size={shutil.disk_usage(disk).used + (3 << 20)}", disk)
     wait_until(lambda: all("is full" in node.get("/readyz").text for node in nodes), "the disk is full")
-    leader.send_signal(signal.SIGTERM)
+    context.spawn(f"leave-{leader.name}", context.program, "leave", "--decommission", "--http", leader.http_address)
     wait_until(lambda: find_leader() not in (None, leader), "all three nodes report another leader")
 
 

@@ -23,6 +23,8 @@ const OVERDUE_AFTER: Duration = Duration::from_secs(2);
 /// Minimum free space for batching, in bytes: batched changes do not count as queued, so a fuller disk could lack the
 /// space for acknowledged writes.
 const BATCHING_SPACE_MIN: usize = 16 << 20;
+/// Number of cleanups that one write can cause: its value is stripped, and later its tombstone is dropped.
+const CLEANUPS_PER_WRITE: u64 = 2;
 /// Maximum number of members remembered for a restart.
 const MEMBERS_MAX: usize = 64;
 
@@ -54,6 +56,12 @@ pub(crate) struct Persistence {
     saved_cleanups: u64,
     /// Number of the store's cleanups when the disk was last flushed for them.
     flushed_cleanups: u64,
+    /// Number of the store's writes at that time.
+    flushed_writes: u64,
+    /// Number of cleanups that the next commit may have in addition, for the writes that arrived during the flush.
+    earned_cleanups: u64,
+    /// Number of all writes and cleanups that have been queued.
+    queued_keys: u64,
     /// Time of the last call of [`save`](Self::save), which the event loop makes in every turn.
     now: Instant,
     /// Time at which the current batch is queued.
@@ -73,6 +81,9 @@ impl Persistence {
             unsaved_len: 0,
             saved_cleanups: 0,
             flushed_cleanups: 0,
+            flushed_writes: 0,
+            earned_cleanups: 0,
+            queued_keys: 0,
             now: Instant::ZERO,
             save_at: None,
             fault: None,
@@ -107,15 +118,31 @@ impl Persistence {
     /// Keys that expire together may lie on every page of the file, so a single commit would need a second copy of the file.
     /// Each of several smaller commits reuses the pages that the earlier ones have freed.
     pub(super) fn pace_cleanups(&mut self, store: &mut Store) {
-        let limit = self.saved_cleanups.saturating_add(self.disk.pending_cleanups_max());
-        // A failing disk may never confirm a commit, and the tombstones must not fill the memory meanwhile.
-        let is_urgent = self.fault.is_some() && store.tombstone_bytes() > store.tombstone_budget();
-        store.limit_cleanups(if is_urgent { u64::MAX } else { limit });
-        if store.cleanups() >= limit && self.flushed_cleanups <= self.saved_cleanups {
-            self.flushed_cleanups = store.cleanups();
+        let writes =
+            (self.queued_keys + store.count_changes() as u64).saturating_sub(store.cleanups());
+        if self.is_flushing() {
+            // Otherwise writers could outrun the cleanups, and fill a slow disk, or the memory beside a failing disk.
+            self.earned_cleanups = CLEANUPS_PER_WRITE * writes.saturating_sub(self.flushed_writes);
+        }
+        let limit = (self.saved_cleanups + self.earned_cleanups)
+            .saturating_add(self.disk.pending_cleanups_max());
+        store.limit_cleanups(limit);
+        if store.cleanups() >= limit && !self.is_flushing() {
+            (self.flushed_cleanups, self.flushed_writes) = (store.cleanups(), writes);
             self.save_now(store);
             self.disk.flush();
         }
+    }
+
+    const fn is_flushing(&self) -> bool {
+        self.saved_cleanups < self.flushed_cleanups
+    }
+
+    /// Returns whether the disk will have the whole store after a stop. A disk that is only full keeps what it has.
+    pub(super) fn will_keep(&self, store: &Store) -> bool {
+        let is_saved =
+            self.unsaved.is_empty() && store.count_changes() == 0 && !store.has_bulk_writes();
+        self.fault.is_none_or(|fault| fault == HostFault::DiskFull && is_saved)
     }
 
     /// Queues the store's changes for the disk, if the batch is due.
@@ -134,6 +161,7 @@ impl Persistence {
     /// Queues the store's changes for the disk.
     pub(super) fn save_now(&mut self, store: &mut Store) {
         self.save_at = None;
+        self.queued_keys += store.count_changes() as u64;
         if let Some(changes) = store.take_changes() {
             let len = changes.size();
             self.queued = self.disk.write(changes);
@@ -165,6 +193,9 @@ impl Persistence {
 
     pub(super) fn on_saved(&mut self, number: u64, fault: Option<HostFault>) {
         self.fault = fault;
+        if !self.is_flushing() {
+            self.earned_cleanups = 0;
+        }
         self.saved = number.max(self.saved);
         let ready = self.unsaved.iter().take_while(|change| change.number <= number).count();
         for change in self.unsaved.drain(..ready) {
@@ -219,6 +250,31 @@ mod tests {
         assert_eq!(write_at(&mut disk, 3_000), Some(2));
         disk.on_saved(2, None);
         assert_eq!(write_at(&mut disk, 3_100), None);
+        drop(disk);
+        std::fs::remove_dir_all(folder).unwrap();
+    }
+
+    #[test]
+    fn writes_during_a_flush_earn_cleanups_for_one_commit() {
+        let folder = std::env::temp_dir().join(format!("rumormill-earned-{}", std::process::id()));
+        let (disk, _) = Disk::open(&folder, Fsync::No, |_, _| ()).unwrap();
+        let mut disk = Persistence::new(Box::new(disk), Fsync::No);
+        let own = kv_store::Origin { name: (*b"n").into(), generation: 1 };
+        let mut store = Store::new(own, kv_store::Limits::default(), [1; 16]);
+        store.keep_changes();
+        store.set_tombstone_budget(0);
+        disk.flushed_cleanups = 1;
+        let now = kv_store::Now { wall_ms: 1_700_000_000_000, steady_ms: 0 };
+        for key in [b"a", b"b", b"c"] {
+            store.delete_unseen(now, key).unwrap();
+            disk.save_now(&mut store);
+        }
+        disk.pace_cleanups(&mut store);
+        assert_eq!((store.cleanups() > 0, disk.earned_cleanups), (true, 6));
+        disk.on_saved(2, Some(HostFault::DiskFull));
+        assert_eq!((disk.earned_cleanups, disk.will_keep(&store)), (6, false));
+        disk.on_saved(3, Some(HostFault::DiskFull));
+        assert_eq!((disk.earned_cleanups, disk.will_keep(&store)), (0, true));
         drop(disk);
         std::fs::remove_dir_all(folder).unwrap();
     }

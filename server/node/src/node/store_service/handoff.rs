@@ -58,7 +58,8 @@ impl core::fmt::Display for HandoffOutcome {
 
 impl StoreService {
     fn is_on_disk(&self) -> bool {
-        self.disk.is_some() && self.disk_fault().is_none() && !self.is_disk_discarded
+        self.disk.as_ref().is_some_and(|disk| disk.will_keep(self.store()))
+            && !self.is_disk_discarded
     }
 
     /// Makes the handoff wait for an heir as if the node had no disk. The node still writes to its disk.
