@@ -233,6 +233,23 @@ def guest_reaches_the_guess(context: Context) -> None:
     expect_writes(one, two, "blue")
 
 
+def own_network_comes_late(context: Context) -> None:
+    """Nodes without seeds reunite if they get the addresses of their last run only after their start."""
+    one, two = virtual_machines(context)
+    one.start("--data-dir", one.data_dir)
+    two.start("--data-dir", two.data_dir, "--name", "two", "--join", "10.77.0.1")
+    expect_writes(one, two)
+    two.member.stop()
+    one.member.stop()
+    for host, flags in (one, []), (two, ["--name", "two"]):
+        host.shell("ip addr flush dev eth1")
+        host.start("--data-dir", host.data_dir, *flags)
+        host.view()
+    for number, host in enumerate((one, two), start=1):
+        host.shell(f"ip addr add 10.77.0.{number}/24 dev eth1")
+    expect_writes(one, two, "blue")
+
+
 def folder_keeps_its_name(context: Context) -> None:
     """A folder keeps its default name without its seeds and with a late network. An older folder keeps the old rule."""
     _, two = virtual_machines(context)
@@ -319,6 +336,7 @@ if __name__ == "__main__":
         remembered_network,
         guest_comes_first,
         guest_reaches_the_guess,
+        own_network_comes_late,
         folder_keeps_its_name,
         interfaces_subnets_and_names,
         twins,

@@ -137,7 +137,8 @@ fn first_reachable(bound: IpAddr) -> Option<IpAddr> {
 
 /// Returns the address from which this host would send to `to`, unless other hosts cannot reach that address.
 /// Connecting a UDP socket reads the routing table and sends nothing.
-pub(crate) fn source_towards(to: IpAddr) -> Option<IpAddr> {
+#[must_use]
+pub fn source_towards(to: IpAddr) -> Option<IpAddr> {
     let to = to.to_canonical();
     let any: IpAddr =
         if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };

@@ -341,7 +341,7 @@ impl KvApp {
             self.store_service.save_roster(encoded);
         }
         let have_seeds_answered = self.seed_answers.update(node, &self.seed_names);
-        self.roster.search(node, now, have_seeds_answered);
+        self.roster.search(node, now, &*self.host, have_seeds_answered);
     }
 
     fn join_once(

@@ -7,7 +7,7 @@ use kv_config::answers::HostFault;
 use kv_node_shared::{Observer, wall};
 use mio::Token;
 use rumormill::{Datagram, Event, Fact, Instant};
-use rumormill_mio::{App, Ctl, Handle, LookupJob, NodeKey, spawn_lookup};
+use rumormill_mio::{App, Ctl, Handle, LookupJob, NodeKey, receives, source_towards, spawn_lookup};
 
 use super::app::KvApp;
 use super::command::Command;
@@ -39,16 +39,22 @@ pub(super) struct RealHost {
     handle: Handle<Command>,
     /// The thread that keeps the file with the uptime.
     uptime_keeper: Option<SyncSender<()>>,
+    /// The address on which the node listens, if the node guesses its advertised address.
+    wildcard: Option<SocketAddr>,
 }
 
 impl RealHost {
-    pub(super) fn new(handle: Handle<Command>, uptime_file: Option<&UptimeFile>) -> Self {
+    pub(super) fn new(
+        handle: Handle<Command>,
+        uptime_file: Option<&UptimeFile>,
+        wildcard: Option<SocketAddr>,
+    ) -> Self {
         // A node must start on a full disk too, so that it can serve reads.
         let uptime_keeper = uptime_file.map(UptimeFile::keep).transpose().unwrap_or_else(|error| {
             tracing::warn!(%error, "the uptime cannot be saved, so a restart while the cell is away may end this node's sessions");
             None
         });
-        Self { handle, uptime_keeper }
+        Self { handle, uptime_keeper, wildcard }
     }
 }
 
@@ -68,6 +74,14 @@ impl Host for RealHost {
 
     fn file_fault(&self) -> Option<HostFault> {
         HostFault::of_files()
+    }
+
+    fn may_advertise(&self, addr: SocketAddr) -> bool {
+        self.wildcard.is_some_and(|bound| {
+            bound.port() == addr.port()
+                && receives(bound.ip(), addr.ip())
+                && source_towards(addr.ip()) == Some(addr.ip())
+        })
     }
 }
 

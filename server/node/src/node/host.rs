@@ -36,6 +36,8 @@ pub(super) trait Host: Debug {
     fn record_running(&self);
     /// Returns the fault of a process that is short of file descriptors.
     fn file_fault(&self) -> Option<HostFault>;
+    /// Returns whether the node guesses its address, and can be reached at `addr` now.
+    fn may_advertise(&self, addr: SocketAddr) -> bool;
 }
 
 /// The writing side of a node's disk. The methods are those of [`Disk`], and none of them blocks.

@@ -154,9 +154,10 @@ pub fn run_to_end(
     let restored =
         runtime.call(key, |node, now| open_store(node, now, setup, storage, extra, &handle))?;
     let addr = correct_guess(&mut runtime, key, setup, &restored);
-    let host = Box::new(RealHost::new(handle.clone(), uptime_file.as_ref()));
     let (clients, resp) = open_resp(setup, storage, extra)?.unzip();
     let bound = runtime.local_addr(key);
+    let wildcard = Some(bound).filter(|it| it.ip().is_unspecified() && setup.advertise.is_none());
+    let host = Box::new(RealHost::new(handle.clone(), uptime_file.as_ref(), wildcard));
     let lan = seeds::start_lan_discovery(setup, addr, bound)?;
     let resolver = setup.resolver.clone().of_node(bound).with_lan(lan);
     let settings = AppSettings {

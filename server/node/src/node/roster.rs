@@ -25,6 +25,7 @@ use kv_config::names;
 use rumormill::codec::{Malformed, Reader, Write as _};
 use rumormill::{Instant, Member, MemberState, Node, NodeName};
 
+use super::host::Host;
 use super::name_conflicts::{decode_report, encode_report};
 use crate::channels::INVITATIONS;
 
@@ -194,13 +195,28 @@ impl Roster {
     }
 
     /// Contacts some members of the last run that the node has not met yet, if a search is due.
-    pub(super) fn search(&mut self, node: &mut Node, now: Instant, have_seeds_answered: bool) {
+    pub(super) fn search(
+        &mut self,
+        node: &mut Node,
+        now: Instant,
+        host: &dyn Host,
+        have_seeds_answered: bool,
+    ) {
         // All nodes of a restarted cluster miss the same members, so each node of a large cluster searches more rarely.
         let factor = u32::try_from(node.live_members().div_ceil(SEARCH_WIDTH)).unwrap_or(u32::MAX);
         if now < self.searched_at + SEARCH_INTERVAL * factor {
             return;
         }
         self.searched_at = now;
+        // The node has not really moved if it had to guess before its network was up.
+        if self.has_moved(node)
+            && node.live_members() == 1
+            && self.unmet().next().is_some()
+            && let Some(addr) = self.own_addr.filter(|&addr| host.may_advertise(addr))
+        {
+            tracing::info!(%addr, "advertising the address at which the saved members know this node");
+            node.set_addr(now, addr);
+        }
         let has_moved = self.has_moved(node);
         let is_wanted = |entry: &RosterEntry| match entry.kind {
             // The missing nodes will find the cluster through the same seeds. Further invitations would only alarm

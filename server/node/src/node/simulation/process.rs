@@ -34,6 +34,10 @@ impl Host for VirtualHost {
 
     fn record_running(&self) {}
 
+    fn may_advertise(&self, _: std::net::SocketAddr) -> bool {
+        false
+    }
+
     fn file_fault(&self) -> Option<HostFault> {
         None
     }
