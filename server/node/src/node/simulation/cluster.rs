@@ -53,6 +53,8 @@ pub(super) enum Fault {
     SwitchDown,
     CutOff(usize),
     NoRoute(usize, usize),
+    /// The machine reaches the server, but no node.
+    OnlyServer(usize),
     UdpBlocked(usize),
     Paused(usize),
 }
@@ -84,7 +86,34 @@ pub(super) struct Run {
     pub(super) id: ProcessId,
     pub(super) started_at: Instant,
     pub(super) was_ready: bool,
+    /// Whether nothing happens in the story that could justify a loss of readiness.
+    pub(super) must_stay_ready: bool,
+    /// Whether the node has known members that the operator has made it forget.
+    pub(super) has_met_member: bool,
+    /// The keys whose writes this node has acknowledged.
+    pub(super) own_keys: Vec<String>,
+    /// The other machines that were running at the start, each with the keys that it had then.
+    pub(super) keys_of_peers: Vec<(usize, BTreeSet<String>)>,
     pub(super) leave: Option<LeaveRequest>,
+}
+
+impl Run {
+    pub(super) const fn new(
+        id: ProcessId,
+        started_at: Instant,
+        keys_of_peers: Vec<(usize, BTreeSet<String>)>,
+    ) -> Self {
+        Self {
+            id,
+            started_at,
+            was_ready: false,
+            must_stay_ready: false,
+            has_met_member: false,
+            own_keys: Vec::new(),
+            keys_of_peers,
+            leave: None,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -92,7 +121,9 @@ pub(super) struct LeaveRequest {
     pub(super) at: Instant,
     pub(super) decommissions: bool,
     /// The keys that the node had when it was told to leave.
-    pub(super) keys: Vec<String>,
+    pub(super) keys: BTreeSet<String>,
+    /// Those of `keys` that no staying node without a disk fault has held since then.
+    pub(super) keys_without_heir: BTreeSet<String>,
     pub(super) report: oneshot::Receiver<LeaveReport>,
 }
 
@@ -118,6 +149,8 @@ pub(super) struct Cluster {
     pub(super) written_keys: BTreeSet<String>,
     /// The acknowledged keys, without those that a crash or a reported loss has taken.
     pub(super) keys: BTreeSet<String>,
+    /// The keys for which a client has sent a delete.
+    pub(super) deleted_keys: BTreeSet<String>,
     /// The keys that all nodes had at `whole_at`.
     pub(super) settled_keys: BTreeSet<String>,
     /// The last time at which a leave has reported a loss.
@@ -141,6 +174,7 @@ impl Cluster {
             identities: Vec::new(),
             written_keys: BTreeSet::new(),
             keys: BTreeSet::new(),
+            deleted_keys: BTreeSet::new(),
             settled_keys: BTreeSet::new(),
             loss_reported_at: None,
             last_name: 0,

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use kv_store::Changes;
+use kv_store::{Changes, Limits, Store};
 
 use crate::disk::{Saved, SnapshotReply};
 use crate::node::host::StoreDisk;
@@ -98,8 +98,27 @@ impl MemoryDisk {
         (content.copy_id, content.roster, content.is_closed) = (Some(id), Bytes::new(), false);
     }
 
-    pub(super) fn has_key(&self, key: &str) -> bool {
-        self.0.borrow().durable.records.contains_key(key.as_bytes())
+    /// Decodes the durable keys. Returns `None` if the store has never been saved.
+    pub(super) fn read_store(&self) -> Option<Store> {
+        let Content { known, records, .. } = &self.0.borrow().durable;
+        (!known.is_empty()).then(|| {
+            let own = kv_store::saved::writer(known).unwrap();
+            let records: Vec<_> = records.values().cloned().collect();
+            Store::restore(known, records, own, Limits::default(), [0; 16]).unwrap()
+        })
+    }
+
+    pub(super) fn has_erased_members(&self) -> bool {
+        let content = &self.0.borrow().durable;
+        content.roster.is_empty() && content.members.is_empty()
+    }
+
+    pub(super) fn has_vote(&self) -> bool {
+        !self.0.borrow().durable.ballot.is_empty()
+    }
+
+    pub(super) fn erase_vote(&self) {
+        self.0.borrow_mut().durable.ballot.clear();
     }
 
     fn change(&self, change: impl FnOnce(&mut Content)) {

@@ -119,6 +119,10 @@ impl Exemptions {
     pub(super) fn on_stop(&mut self, id: ProcessId, now: Instant, seems_dead: bool) {
         let victim = self.boots.remove(&id).unwrap();
         self.paths.retain(|&(from, _), _| from != id);
+        // Known limits: a server that has not accepted the member's new address yet keeps searching at the former one.
+        for death in self.deaths.iter_mut().filter(|death| death.victim.is_same_member(&victim)) {
+            death.forgotten_at = None;
+        }
         if self.boots.values().all(|boot| boot.cluster != victim.cluster) {
             // Only running members remember deaths.
             self.deaths.retain(|death| death.victim.cluster != victim.cluster);

@@ -1,5 +1,6 @@
 //! Starts the machines of a story, and runs the network and the pool of addresses that all its clusters share.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -14,10 +15,12 @@ use rumormill_mio::{HostName, SeedNames};
 use rumormill_sim::{Chance, Clock, Latency, Link, Network, ProcessId, Ratio, Spawn, World};
 
 use super::cluster::{Cluster, Fault, Machine, Plan, Run, Seeds};
+use super::coverage::Rule;
 use super::disk::MemoryDisk;
 use super::exemptions::{Boot, Exemptions};
 use super::process::{Process, virtual_time};
 use super::separation::Wiretap;
+use super::writer::VirtualWriter;
 use crate::node::app::{AppSettings, KvApp};
 use crate::node::command::Command;
 use crate::node::election::Candidacy;
@@ -40,6 +43,8 @@ pub(super) struct Fleet {
     /// The present fault and its end.
     pub(super) fault: Option<(Fault, Instant)>,
     pub(super) story: Vec<String>,
+    /// The rules of start and stop that the story has reached.
+    pub(super) reached: BTreeSet<Rule>,
     last_number: u16,
 }
 
@@ -59,6 +64,7 @@ impl Fleet {
             free_addrs: Vec::new(),
             fault: None,
             story: Vec::new(),
+            reached: BTreeSet::new(),
             last_number: 0,
         }
     }
@@ -145,8 +151,32 @@ impl Fleet {
         )
     }
 
-    pub(super) fn has_key(&self, index: usize, key: &str) -> bool {
-        self.snapshot(index).is_some_and(|it| it.store_service.get(key.as_bytes()).is_some())
+    pub(super) fn run(&self, index: usize) -> &Run {
+        self.cluster.machines[index].run.as_ref().unwrap()
+    }
+
+    pub(super) fn run_mut(&mut self, index: usize) -> &mut Run {
+        self.cluster.machines[index].run.as_mut().unwrap()
+    }
+
+    /// Returns the time since the start of a running node.
+    pub(super) fn age(&self, index: usize) -> Duration {
+        self.world.now().saturating_since(self.run(index).started_at)
+    }
+
+    /// Returns whether a running node lists a machine as live, under that machine's present name and address.
+    pub(super) fn lists(&self, viewer: usize, listed: usize) -> bool {
+        let Machine { name, addr, .. } = &self.cluster.machines[listed];
+        self.snapshot(viewer).unwrap().node.members_at(*addr).live().any(|it| it.name == name)
+    }
+
+    pub(super) fn writer(&self, index: usize) -> Option<&VirtualWriter> {
+        self.world.app(self.cluster.machines[index].run.as_ref()?.id)?.writer.as_ref()
+    }
+
+    /// Returns whether the last report of a node's writer has named a fault.
+    pub(super) fn has_disk_fault(&self, index: usize) -> bool {
+        self.writer(index).is_some_and(|writer| writer.reported.is_some())
     }
 
     pub(super) fn command(&mut self, index: usize, command: Command) {
@@ -269,8 +299,8 @@ impl Fleet {
         }
         self.cluster.recent_addrs.push(setup.bind);
         let id = self.spawn(boot, &setup);
-        self.cluster.machines[index].run =
-            Some(Run { id, started_at: self.world.now(), was_ready: false, leave: None });
+        let peers = self.running().into_iter().map(|it| (it, self.keys_in_memory(it))).collect();
+        self.cluster.machines[index].run = Some(Run::new(id, self.world.now(), peers));
         self.apply_fault();
         let random = RandomSeeds {
             store: *self.chance.node_seed().first_chunk().unwrap(),
@@ -287,7 +317,9 @@ impl Fleet {
                 uptime: Duration::ZERO,
             };
             let opened = disk.as_ref().map(MemoryDisk::open);
-            (process.disk, process.sync_takes) = (disk, self.cluster.plan.sync_takes);
+            // A real node cannot open a disk that takes no writes, so the operator has repaired any fault by now.
+            process.writer =
+                disk.map(|disk| VirtualWriter::new(disk, self.cluster.plan.sync_takes));
             ctl.call(|node, now| {
                 setup.set_tags(node, now).unwrap();
                 let time = virtual_time(now);
@@ -303,6 +335,7 @@ impl Fleet {
                 process.app = Some(KvApp::start(node, time, restored.unwrap(), settings));
             });
         });
+        self.count_start(index);
     }
 
     /// Makes the simulator's links and processes show the present fault, if any, and the firewall of the exemptions.
@@ -326,6 +359,10 @@ impl Fleet {
                     _ if self.exemptions.is_blocked(from, to, self.world.addr(to)) => true,
                     Some(Fault::SwitchDown) => is_ours(from) || is_ours(to),
                     Some(Fault::CutOff(index)) => touches(index),
+                    Some(Fault::OnlyServer(index)) => {
+                        touches(index)
+                            && self.cluster.server.is_none_or(|it| it != from && it != to)
+                    }
                     Some(Fault::NoRoute(one, other)) => touches(one) && touches(other),
                     _ => false,
                 };

@@ -7,24 +7,44 @@
 //! | module | job |
 //! |---|---|
 //! | `disk` | a disk in memory, which loses unsynced changes in a crash |
+//! | `writer` | the syncs of that disk, and the reports of its faults |
 //! | `process` | a node as a process of the simulator |
 //! | `cluster` | the story's own records about one cluster |
 //! | `fleet` | the starts of machines, and the network that all clusters share |
+//! | `keys` | the clients' writes and deletes, and the places that have them |
+//! | `faults` | the beginnings and ends of faults |
+//! | `stops` | the kills and the requests to leave |
 //! | `checks` | the passing of time, under the checks of the contract |
+//! | `start_checks` | the checks of readiness |
+//! | `leave_checks` | the checks of a leave and its report |
 //! | `separation` | the checks that clusters stay apart |
 //! | `exemptions` | the contacts between clusters that Known limits admits |
 //! | `neighbors` | the second cluster, the clones and the strangers that a seed draws |
 //! | `story` | the faults and the operator's steps that a seed draws |
+//! | `drills` | short stories that lead straight to rare situations |
+//! | `open_faults` | the situations that are drawn only on request, because the node still fails in them |
+//! | `coverage` | the number of seeds that reach each rule, which `--nocapture` shows |
 
 mod checks;
 mod cluster;
+mod coverage;
 mod disk;
+mod drills;
 mod exemptions;
+mod faults;
 mod fleet;
+mod keys;
+mod leave_checks;
 mod neighbors;
+mod open_faults;
 mod process;
 mod separation;
+mod start_checks;
+mod stops;
 mod story;
+mod writer;
+
+use std::collections::BTreeSet;
 
 fn variable(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().expect(name))
@@ -36,12 +56,16 @@ fn every_cluster_recovers_and_reports_the_truth() {
     let is_whole = std::env::var("RUMORMILL_WHOLE").is_ok_and(|it| it == "1");
     let count = variable("RUMORMILL_SEED_COUNT").unwrap_or(if is_whole { 400 } else { 14 });
     let mut failed = Vec::new();
+    let mut coverage = coverage::Coverage::default();
     for seed in first..first + count {
-        if let Err(story) = story::run(seed) {
+        let mut reached = BTreeSet::new();
+        if let Err(story) = story::run(seed, &mut reached) {
             println!("seed {seed}:\n{story}\n");
             failed.push(seed);
         }
+        coverage.add_seed(reached);
     }
+    coverage.print(count);
     assert!(
         failed.is_empty(),
         "repeat each of {failed:?} with RUMORMILL_FIRST_SEED=N RUMORMILL_SEED_COUNT=1"
@@ -51,6 +75,7 @@ fn every_cluster_recovers_and_reports_the_truth() {
 #[test]
 fn a_seed_replays_exactly() {
     for seed in 0..2 {
-        assert_eq!(story::run(seed), story::run(seed));
+        let run = || story::run(seed, &mut BTreeSet::new());
+        assert_eq!(run(), run());
     }
 }

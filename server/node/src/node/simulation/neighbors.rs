@@ -47,9 +47,8 @@ impl Fleet {
         self.visit(position, Self::start_server);
     }
 
-    /// Starts a clone of a running node's disk, as an operator does for a trial. The clone runs until the story ends.
-    pub(super) fn start_clone(&mut self) {
-        let original = self.draw_machine();
+    /// Starts a clone of a machine's disk, as an operator does for a trial. The clone runs until the story ends.
+    pub(super) fn start_clone(&mut self, original: usize) {
         let machine = &self.cluster.machines[original];
         let Some(image) = machine.disk.as_ref().map(MemoryDisk::take_image) else { return };
         let name = machine.name.clone();

@@ -1,18 +1,20 @@
 //! A node as a process of the simulator. This is the counterpart of `app_slot`.
 
 use std::cell::Cell;
+use std::net::SocketAddr;
 use std::rc::Rc;
-use std::time::Duration;
 
 use kv_config::answers::HostFault;
-use rumormill::{Event, Fact, Instant};
+use rumormill::{Event, Fact, Instant, NodeName};
 use rumormill_mio::LookupJob;
 use rumormill_sim::{App, Ctl};
 
-use super::disk::MemoryDisk;
+use super::writer::VirtualWriter;
+use crate::channels::INVITATIONS;
 use crate::node::app::KvApp;
 use crate::node::command::Command;
 use crate::node::host::{Host, Time};
+use crate::node::name_conflicts::decode_report;
 
 /// The wall clock at the start of every story, in milliseconds since the Unix epoch.
 const EPOCH_MS: u64 = 1_800_000_000_000;
@@ -48,9 +50,8 @@ impl Host for VirtualHost {
 pub(super) struct Process {
     pub(super) app: Option<KvApp>,
     pub(super) host: VirtualHost,
-    pub(super) disk: Option<MemoryDisk>,
-    pub(super) sync_takes: Duration,
-    synced_at: Option<Instant>,
+    pub(super) writer: Option<VirtualWriter>,
+    pub(super) last_inviter: Option<(NodeName, SocketAddr)>,
 }
 
 impl Process {
@@ -64,22 +65,25 @@ impl Process {
 impl App for Process {
     fn on_event(&mut self, ctl: &mut Ctl<'_>, event: Event) {
         let Some(app) = &mut self.app else { return };
+        if let Fact::Message { channel: INVITATIONS, payload, .. } = &event.fact {
+            self.last_inviter = decode_report(payload);
+        }
         let has_left = matches!(event.fact, Fact::LeaveDone);
         ctl.call(|node, now| app.on_event(node, virtual_time(now), event));
         if has_left {
             // Dropping the application passes its last changes to the disk.
             self.app = None;
-            self.disk.take().iter().for_each(MemoryDisk::close);
+            if let Some(writer) = &mut self.writer {
+                writer.close(ctl.now());
+            }
         }
     }
 
     fn on_turn(&mut self, ctl: &mut Ctl<'_>) {
-        if self.synced_at.take_if(|at| *at <= ctl.now()).is_some()
-            && let Some(disk) = &self.disk
-        {
-            self.command(ctl, Command::Saved(disk.sync(), None));
-        }
         let Some(app) = &mut self.app else { return };
+        if let Some(report) = self.writer.as_mut().and_then(|writer| writer.poll(ctl.now())) {
+            ctl.call(|node, now| app.on_command(node, virtual_time(now), report));
+        }
         self.host.has_finished_lookup.set(false);
         ctl.call(|node, now| {
             app.begin_turn(node, virtual_time(now));
@@ -87,13 +91,14 @@ impl App for Process {
             app.end_turn(node, virtual_time(now));
         });
         app.answer_writes();
-        if self.disk.as_ref().is_some_and(MemoryDisk::needs_sync) {
-            self.synced_at.get_or_insert(ctl.now() + self.sync_takes);
+        if let Some(writer) = &mut self.writer {
+            writer.schedule_sync(ctl.now());
         }
     }
 
     fn wake_at(&self) -> Option<Instant> {
         let lookup = self.host.has_finished_lookup.get().then_some(Instant::ZERO);
-        [self.app.as_ref()?.wake_at(), self.synced_at, lookup].into_iter().flatten().min()
+        let writer = self.writer.as_ref().and_then(VirtualWriter::wake_at);
+        [self.app.as_ref()?.wake_at(), writer, lookup].into_iter().flatten().min()
     }
 }

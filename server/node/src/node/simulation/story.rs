@@ -2,39 +2,50 @@
 //!
 //! Each round happens in one cluster, which must recover afterwards. Clones and strangers appear in between.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kv_config::Preset;
-use rumormill::Instant;
 use rumormill_group::election::Algorithm;
 use rumormill_sim::chance::Part;
 use rumormill_sim::{Chance, Hash, Ratio};
 use tokio::sync::oneshot;
 
 use super::checks::{RECOVERY_LIMIT, Verdict, require};
-use super::cluster::{Fault, LeaveRequest, Plan, Seeds};
+use super::cluster::{Fault, Plan, Seeds};
+use super::coverage::Rule;
 use super::disk::MemoryDisk;
+use super::drills;
 use super::fleet::{Fleet, SECOND};
 use crate::node::command::Command;
 use crate::node::unready::Unready;
 
-const ROUNDS: usize = 3;
 pub(super) const HALF: Ratio = Ratio::percent(50);
 pub(super) const SOMETIMES: Ratio = Ratio::percent(35);
 
-/// Runs the story of a seed. Returns the hash of all its traffic, or the story up to a violation.
-pub(super) fn run(seed: u64) -> Result<Hash, String> {
-    let mut chance = Chance::child(seed, Part::Scenario);
-    let plan = draw_plan(&mut chance);
-    let mut fleet = Fleet::new(seed, chance, plan);
-    match fleet.run_story() {
-        Ok(()) => Ok(fleet.world.hash()),
-        Err(violation) => {
-            let time = fleet.world.now().saturating_since(Instant::ZERO);
-            fleet.story.push(format!("{time:>9.2?} VIOLATION: {violation}"));
-            Err(fleet.story.join("\n"))
+/// The steps of a story, from the founding of its cluster on.
+pub(super) type Story = fn(&mut Fleet) -> Verdict;
+
+/// Runs the drills and the free story of a seed, each in a world of its own, and adds the rules that they reach.
+///
+/// Returns the hashes of their traffic, or the failed story up to its violation.
+pub(super) fn run(seed: u64, reached: &mut BTreeSet<Rule>) -> Result<Vec<Hash>, String> {
+    let mut seeds = Chance::child(seed, Part::Scenario);
+    let mut hashes = Vec::new();
+    for story in drills::select(seed).chain([Fleet::run_story as Story]) {
+        let seed = seeds.below(u64::MAX);
+        let mut chance = Chance::child(seed, Part::Scenario);
+        let plan = draw_plan(&mut chance);
+        let mut fleet = Fleet::new(seed, chance, plan);
+        let verdict = story(&mut fleet);
+        reached.append(&mut fleet.reached);
+        if let Err(violation) = verdict {
+            fleet.note(format_args!("VIOLATION: {violation}"));
+            return Err(fleet.story.join("\n"));
         }
+        hashes.push(fleet.world.hash());
     }
+    Ok(hashes)
 }
 
 pub(super) fn draw_plan(chance: &mut Chance) -> Plan {
@@ -69,7 +80,7 @@ impl Fleet {
         if self.chance.happens(HALF) {
             self.found_second_cluster()?;
         }
-        for _ in 0..ROUNDS {
+        for _ in 0..*self.chance.pick(&[2, 2, 3]) {
             self.run_round()?;
             self.let_neighbors_act()?;
         }
@@ -88,7 +99,7 @@ impl Fleet {
     }
 
     /// Draws a delay. The ranges end on both sides of the nodes' timeouts.
-    fn draw_delay(&mut self) -> Duration {
+    pub(super) fn draw_delay(&mut self) -> Duration {
         let (least, most) = *self.chance.pick(&[(0, 1), (0, 1), (1, 8), (8, 12), (18, 35)]);
         self.chance.between(least * SECOND, most * SECOND)
     }
@@ -105,7 +116,13 @@ impl Fleet {
 
     pub(super) fn run_round(&mut self) -> Verdict {
         if self.chance.happens(Ratio::percent(20)) {
-            self.start_clone();
+            let original = self.draw_machine();
+            self.start_clone(original);
+        }
+        if self.chance.happens(Ratio::percent(30)) {
+            let (index, lasts) =
+                (self.draw_machine(), 5 * SECOND + self.draw_delay() + self.draw_delay());
+            self.begin_disk_fault(index, lasts)?;
         }
         if self.chance.happens(Ratio::percent(60)) {
             let (one, other) = (self.draw_machine(), self.draw_machine());
@@ -120,9 +137,9 @@ impl Fleet {
             self.begin_fault(fault);
             self.wait_a_while()?;
         }
-        self.running().into_iter().for_each(|index| self.write(index));
+        self.write_everywhere();
         let index = self.draw_machine();
-        match self.chance.below(7) {
+        match self.chance.below(8) {
             0 | 1 => self.replace(index)?,
             2 => self.deploy()?,
             3 => self.cut_power()?,
@@ -132,60 +149,16 @@ impl Fleet {
             }
             // The number of voters is fixed by `--expect`.
             _ if self.cluster.plan.election.is_some() => self.migrate_beside_repair(index)?,
-            5 if self.running().len() > 2 => self.leave(&[index], true)?,
+            5 | 6 if self.running().len() > 2 => {
+                let mut leavers = self.running();
+                self.chance.shuffle(&mut leavers);
+                // Two nodes stay, because a lone node whose seeds are gone is not ready.
+                leavers.truncate(1 + self.chance.index_below(leavers.len() - 2));
+                self.decommission_in_quick_succession(&leavers)?;
+            }
             _ => drop(self.add_machine()),
         }
         self.recover()
-    }
-
-    fn begin_fault(&mut self, fault: Fault) {
-        let lasts = self.draw_delay() + self.draw_delay() + self.draw_delay();
-        self.note(format_args!("{fault:?} for {lasts:.1?}"));
-        self.fault = Some((fault, self.world.now() + lasts));
-        self.cluster.recent_faults.push(fault);
-        self.apply_fault();
-    }
-
-    pub(super) fn write(&mut self, index: usize) {
-        let key = format!("k{}", self.next_number());
-        self.cluster.written_keys.insert(key.clone());
-        let (reply, mut answer) = oneshot::channel();
-        let value = vec![7; *self.chance.pick(&[10, 10, 5_000])];
-        self.command(
-            index,
-            Command::Write { key: key.clone().into(), value: Some(value.into()), reply },
-        );
-        if matches!(answer.try_recv(), Ok(Ok(_))) {
-            self.cluster.keys.insert(key);
-        }
-    }
-
-    fn kill(&mut self, index: usize) {
-        self.note(format_args!("machine {index} is killed"));
-        let id = self.cluster.machines[index].run.take().unwrap().id;
-        self.world.crash(id);
-        self.exemptions.on_stop(id, self.world.now(), true);
-        // Known limits: "A node that dies can lose its latest writes".
-        self.write_off_lost_keys();
-    }
-
-    /// Tells nodes to leave at the same time, and waits until they have stopped.
-    fn leave(&mut self, indexes: &[usize], decommissions: bool) -> Verdict {
-        for &index in indexes {
-            self.note(format_args!("machine {index} is told to leave, for good: {decommissions}"));
-            let (reply, report) = oneshot::channel();
-            let keys =
-                self.cluster.keys.iter().filter(|key| self.has_key(index, key)).cloned().collect();
-            let request = LeaveRequest { at: self.world.now(), decommissions, keys, report };
-            let run = self.cluster.machines[index].run.as_mut().unwrap();
-            run.leave = Some(request);
-            self.exemptions.boots.get_mut(&run.id).unwrap().is_leaving = true;
-            self.command(index, Command::LeaveAndReply { decommissions, reply });
-        }
-        while indexes.iter().any(|&index| self.cluster.machines[index].run.is_some()) {
-            self.pass(SECOND / 10)?;
-        }
-        Ok(())
     }
 
     pub(super) fn copy_disk(&mut self, index: usize) {
@@ -196,7 +169,7 @@ impl Fleet {
     }
 
     /// Gives a stopped machine another address, and returns the former address to the pool.
-    fn move_machine(&mut self, index: usize) {
+    pub(super) fn move_machine(&mut self, index: usize) {
         let addr = self.draw_addr();
         let is_network_late = !self.cluster.recent_faults.is_empty() || self.running().is_empty();
         let machine = &mut self.cluster.machines[index];
@@ -254,7 +227,7 @@ impl Fleet {
         Ok(())
     }
 
-    fn start_machine(&mut self, index: usize) {
+    pub(super) fn start_machine(&mut self, index: usize) {
         // Without seeds and without a disk, a node has no way to know its cluster.
         if self.is_joined_by_hand() && self.cluster.machines[index].disk.is_none() {
             self.cluster.machines[index].renew();
@@ -318,13 +291,6 @@ impl Fleet {
         Ok(())
     }
 
-    fn outlast_fault(&mut self) -> Verdict {
-        while self.fault.is_some() {
-            self.pass(SECOND / 10)?;
-        }
-        Ok(())
-    }
-
     /// Runs `kv-demo join` once at a new machine without seeds. The command fails during a fault, so the operator waits.
     fn join_if_needed(&mut self, index: usize) -> Verdict {
         if self.is_joined_by_hand() && self.cluster.machines[index].needs_join {
@@ -342,7 +308,7 @@ impl Fleet {
     }
 
     /// Starts the machines that are down, together or one after the other, and requires the cluster to become whole.
-    fn recover(&mut self) -> Verdict {
+    pub(super) fn recover(&mut self) -> Verdict {
         let is_staggered = self.chance.happens(Ratio::percent(30));
         for index in 0..self.cluster.machines.len() {
             if self.cluster.machines[index].run.is_none()
@@ -356,6 +322,7 @@ impl Fleet {
         }
         self.running().into_iter().try_for_each(|index| self.join_if_needed(index))?;
         self.outlast_fault()?;
+        self.outlast_disk_faults()?;
         // The last suspicions must have passed too, before the next round counts the nodes as healthy.
         self.expect_within(RECOVERY_LIMIT, Self::check_whole)?;
         self.pass(3 * SECOND)?;

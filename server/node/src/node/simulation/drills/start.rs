@@ -1,0 +1,133 @@
+//! Drills in which a starting node and its peers answer each other late or never.
+
+use kv_config::names;
+use rumormill_sim::{Bandwidth, Ratio};
+use tokio::sync::oneshot;
+
+use super::super::checks::{Verdict, require};
+use super::super::cluster::{Fault, Seeds};
+use super::super::coverage::Rule;
+use super::super::fleet::{Fleet, SECOND};
+use super::super::open_faults::OpenFault;
+use super::super::story::HALF;
+use super::WORKING_SEEDS;
+use crate::node::command::Command;
+use crate::node::unready::Unready;
+
+impl Fleet {
+    /// Runs the network up to the very step in which one node lists another. The stores have exchanged nothing by then.
+    fn run_until_listed(&mut self, viewer: usize, listed: usize) {
+        let (id, addr) = (self.run(viewer).id, self.cluster.machines[listed].addr);
+        self.world.run_until(SECOND, |world| {
+            world.node(id).unwrap().members_at(addr).live().next().is_some()
+        });
+    }
+
+    /// Returns whether a node lists other nodes, and has not received the status of any store.
+    fn is_unanswered(&self, index: usize) -> bool {
+        let replica = self.snapshot(index).unwrap().store_service.replica();
+        replica.members() > 0 && replica.silent_members() == replica.members()
+    }
+
+    /// Makes a newcomer unreachable in the middle of its join, usually beside a sole node.
+    pub(super) fn silence_newcomer(&mut self) -> Verdict {
+        let seeds = [Seeds::Addresses, Seeds::Server, Seeds::RunningNodes, Seeds::ReadyNodes];
+        self.narrow_plan(&[1, 1, 1, 2], &seeds, HALF);
+        if self.cluster.plan.seeds == Seeds::RunningNodes && !OpenFault::NewcomerAsSeed.is_drawn() {
+            self.cluster.plan.has_server = true;
+        }
+        self.found_with_keys()?;
+        for index in self.running() {
+            self.run_mut(index).must_stay_ready = true;
+        }
+        let newcomer = self.add_machine();
+        self.start(newcomer);
+        let (viewer, listed) = *self.chance.pick(&[(0, newcomer), (newcomer, 0)]);
+        self.run_until_listed(viewer, listed);
+        let lasts = self.chance.between(2 * SECOND, 40 * SECOND);
+        self.begin_fault_for(Fault::CutOff(newcomer), lasts);
+        if !OpenFault::CutOffWhileLoading.is_drawn() {
+            self.pass(SECOND / 2)?;
+            if self.is_unanswered(newcomer) {
+                self.pass(lasts.saturating_sub(SECOND))?;
+            }
+            self.kill(newcomer);
+            self.outlast_fault()?;
+            if self.cluster.plan.has_server && !OpenFault::ServerBeforeSeeds.is_drawn() {
+                return Ok(());
+            }
+        }
+        self.recover()
+    }
+
+    /// Kills all nodes before they have answered a newcomer. Only a witness or the operator may end the newcomer's wait.
+    pub(super) fn start_beside_dead_nodes(&mut self) -> Verdict {
+        self.narrow_plan(&[1, 1, 2], &[Seeds::Addresses, Seeds::Server], Ratio::ONE);
+        self.found_with_keys()?;
+        let (victims, newcomer) = (self.running(), self.add_machine());
+        self.start(newcomer);
+        self.run_until_listed(newcomer, 0);
+        for &index in &victims {
+            self.kill(index);
+        }
+        if self.cluster.plan.has_server {
+            self.expect_ready(newcomer)?;
+            self.reached.insert(Rule::Witness);
+            return self.recover();
+        }
+        self.pass(SECOND / 2)?;
+        let is_unanswered = self.is_unanswered(newcomer);
+        self.pass(30 * SECOND)?;
+        let awaits_gone = |fleet: &Self| {
+            matches!(fleet.snapshot(newcomer).unwrap().unready(), Some(Unready::GoneNodes(_)))
+        };
+        if is_unanswered {
+            require!(awaits_gone(self), "machine {newcomer} does not wait for the gone nodes");
+            let serves_reads = self.snapshot(newcomer).unwrap().loaded_store().is_some();
+            require!(serves_reads, "machine {newcomer} still loads, although it is alone");
+            self.run_mut(newcomer).has_met_member = true;
+            for index in victims {
+                let name = names::text(&self.cluster.machines[index].name);
+                self.command(newcomer, Command::Forget { name, reply: oneshot::channel().0 });
+            }
+            require!(!awaits_gone(self), "machine {newcomer} waits for forgotten nodes");
+            self.reached.insert(Rule::Forget);
+        }
+        self.recover()
+    }
+
+    /// Lets a node fetch for longer than all timeouts of its start, either as a newcomer or while it serves.
+    pub(super) fn load_over_slow_link(&mut self) -> Verdict {
+        self.narrow_plan(&[2], WORKING_SEEDS, HALF);
+        self.found_with_keys()?;
+        let is_newcomer = self.chance.happens(HALF);
+        if is_newcomer {
+            self.leave(&[1], false)?;
+        }
+        for _ in 0..3 {
+            self.write_large_value(0);
+        }
+        if is_newcomer {
+            self.start(1);
+        }
+        self.note("the link of machine 1 is slow");
+        let bandwidth = Bandwidth { bytes_per_second: 20_000, queue_bytes_max: 4_000 };
+        self.world.set_downlink(self.run(1).id, Some(bandwidth));
+        self.pass(9 * SECOND)?;
+        require!(self.check_ready(1).is_err(), "machine 1 is ready, although it is far behind");
+        self.recover()
+    }
+
+    /// Starts a newcomer while the only holder of some keys stays live through the server, but reaches no node.
+    pub(super) fn hide_holder(&mut self) -> Verdict {
+        self.narrow_plan(&[1, 2, 2], WORKING_SEEDS, HALF);
+        self.cluster.plan.has_server = true;
+        self.found_with_keys()?;
+        let lasts = self.chance.between(8 * SECOND, 25 * SECOND);
+        self.begin_fault_for(Fault::OnlyServer(0), lasts);
+        self.delete(0);
+        self.write_large_value(0);
+        self.add_machine();
+        self.recover()
+    }
+}
