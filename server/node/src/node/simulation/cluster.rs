@@ -14,6 +14,8 @@ use tokio::sync::oneshot;
 use super::disk::MemoryDisk;
 use crate::node::leave::LeaveReport;
 
+pub(super) const SERVER_NAME: &str = "server";
+
 /// The way in which the nodes find each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Seeds {

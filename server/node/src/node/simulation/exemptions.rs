@@ -14,11 +14,13 @@ use std::time::Duration;
 use rumormill::{Instant, NodeName};
 use rumormill_sim::ProcessId;
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, SERVER_NAME};
 use super::separation::Transport;
 
 /// Time for which gossip still goes to a member that has been declared dead.
 const GOSSIP_TO_DEAD: Duration = Duration::from_secs(30);
+/// Time for which a server may still suspect a killed member that the restarted nodes have never listed.
+const SERVER_LAG: Duration = Duration::from_secs(30);
 /// Time after which an attempt to connect has surely been given up. An attempt would succeed if the firewall opened sooner.
 const DIAL_ENDS_WITHIN: Duration = Duration::from_millis(10_500);
 /// Time after a leave within which the members have checked a move of the name, if they check it at all.
@@ -189,10 +191,15 @@ impl Exemptions {
         let is_seed = sender.seeds.contains(&addr)
             || sender.joined.contains(&addr)
             || sender.resolved.lock().unwrap().contains(&addr);
+        let lag = if sender.name.as_bytes() == SERVER_NAME.as_bytes() {
+            SERVER_LAG
+        } else {
+            Duration::ZERO
+        };
         is_seed
             || self.known_deaths(sender, addr).any(|death| {
                 // Known limits: "gossip still goes to a killed member's address for a while".
-                let is_recent = death.settled_at.is_none_or(|at| now < at + GOSSIP_TO_DEAD);
+                let is_recent = death.settled_at.is_none_or(|at| now < at + lag + GOSSIP_TO_DEAD);
                 // Known limits: "Members also search for a dead member's name at that address for a day".
                 is_recent || death.victim.name == receiver.name
             })

@@ -14,7 +14,7 @@ use rumormill::{Instant, Key, NodeName};
 use rumormill_mio::{HostName, SeedNames};
 use rumormill_sim::{Chance, Clock, Latency, Link, Network, ProcessId, Ratio, Spawn, World};
 
-use super::cluster::{Cluster, Fault, Machine, Plan, Run, Seeds};
+use super::cluster::{Cluster, Fault, Machine, Plan, Run, SERVER_NAME, Seeds};
 use super::coverage::Rule;
 use super::disk::MemoryDisk;
 use super::exemptions::{Boot, Exemptions};
@@ -238,7 +238,7 @@ impl Fleet {
 
     /// Starts the cluster's server, which is a member without a store.
     pub(super) fn start_server(&mut self) {
-        let (name, addr) = (NodeName::new("server").unwrap(), self.draw_addr());
+        let (name, addr) = (NodeName::new(SERVER_NAME).unwrap(), self.draw_addr());
         self.note(format_args!("the server starts at {addr}"));
         let id =
             self.spawn(Boot::new(&self.cluster, name, addr, self.world.now()), &self.setup(addr));

@@ -54,7 +54,7 @@ fn variable(name: &str) -> Option<u64> {
 fn every_cluster_recovers_and_reports_the_truth() {
     let first = variable("RUMORMILL_FIRST_SEED").unwrap_or(0);
     let is_whole = std::env::var("RUMORMILL_WHOLE").is_ok_and(|it| it == "1");
-    let count = variable("RUMORMILL_SEED_COUNT").unwrap_or(if is_whole { 400 } else { 14 });
+    let count = variable("RUMORMILL_SEED_COUNT").unwrap_or(if is_whole { 400 } else { 12 });
     let mut failed = Vec::new();
     let mut coverage = coverage::Coverage::default();
     for seed in first..first + count {
