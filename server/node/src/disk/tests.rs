@@ -223,6 +223,7 @@ fn a_copy_is_known_to_have_run_without_voting_until_it_is_replaced() {
     assert!(was_idle());
     fs::write(&path, older).unwrap();
     assert!(!was_idle());
+    assert!(was_idle());
     fs::remove_file(&path).unwrap();
     assert!(!was_idle());
 }

@@ -129,9 +129,19 @@ impl Persistence {
         store.limit_cleanups(limit);
         if store.cleanups() >= limit && !self.is_flushing() {
             (self.flushed_cleanups, self.flushed_writes) = (store.cleanups(), writes);
-            self.save_now(store);
-            self.disk.flush();
+            self.flush(store);
         }
+    }
+
+    /// Makes the disk write all changes at once. Returns the number of the last change.
+    pub(super) fn flush(&mut self, store: &mut Store) -> u64 {
+        self.save_now(store);
+        self.disk.flush();
+        self.queued
+    }
+
+    pub(super) const fn has_saved(&self, number: u64) -> bool {
+        self.saved >= number
     }
 
     const fn is_flushing(&self) -> bool {

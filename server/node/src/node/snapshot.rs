@@ -62,9 +62,6 @@ impl NodeSnapshot<'_> {
         if let Some(fault) = self.store_service.disk_fault().or_else(|| self.host.file_fault()) {
             return Some(Unready::Host(fault));
         }
-        if self.node.live_members() == 1 && self.node.seeds_waiting() > 0 {
-            return Some(Unready::NoSeedReached);
-        }
         if replica.store().has_too_many_writers() {
             return Some(Unready::TooManyWriters);
         }

@@ -61,6 +61,8 @@ pub(super) struct Startup {
     witnesses: usize,
     /// Whether the store has stopped loading while a live node had not answered.
     has_late_members: bool,
+    /// Whether any member has answered a join, and has thereby sent its member list.
+    has_member_list: bool,
     is_over: bool,
 }
 
@@ -120,6 +122,7 @@ impl Startup {
 
     /// Handles the answer of any member to a join.
     pub(super) fn on_answer(&mut self, replica: &Replica) {
+        self.has_member_list = true;
         if replica.members() == 0 && !core::mem::take(&mut self.unanswered).is_empty() {
             tracing::warn!(
                 "all other nodes went away before answering: this node lacks their keys until one returns"
@@ -155,6 +158,8 @@ impl Startup {
         if self.is_over {
             return;
         }
+        let waited = now.saturating_since(self.began);
+        let is_joining = self.resolution == Resolution::Pending || !self.pending_seeds.is_empty();
         if replica.members() > 0 {
             self.await_members(replica);
         } else if !self.unanswered.is_empty() {
@@ -162,16 +167,14 @@ impl Startup {
             // has answered, the node serves what it has, but is not ready.
             replica.expect_members(false);
         } else if node.live_members() > 1 {
-            replica.expect_members(false);
+            // A datagram can introduce a server before any seed has named the other nodes.
+            replica.expect_members(is_joining && !self.has_member_list && waited < SEED_TIMEOUT);
             if !replica.is_loading() {
                 // No member has a store with sequence numbers, so any data came with the push/pull.
                 replica.finish_initial_sync();
             }
             self.is_over = replica.has_synced();
         } else {
-            let waited = now.saturating_since(self.began);
-            let is_joining =
-                self.resolution == Resolution::Pending || !self.pending_seeds.is_empty();
             replica.expect_members(is_joining && waited < SEED_TIMEOUT);
             let timeout = match self.resolution {
                 _ if node.seeds_waiting() > 0 => Duration::MAX,

@@ -68,6 +68,8 @@ pub(crate) struct StoreService {
     handoff: Handoff,
     /// Whether the operator will delete the disk after the leave.
     is_disk_discarded: bool,
+    /// Number of the last change for the disk before the handoff.
+    last_change: u64,
     disk: Option<Persistence>,
     bulk_writes: BulkWriteTracker,
     absences: Absences,
@@ -107,6 +109,7 @@ impl StoreService {
             warning_throttle: Throttle::default(),
             handoff: Handoff::new(Holders::Permanent),
             is_disk_discarded: false,
+            last_change: 0,
             disk,
             bulk_writes: BulkWriteTracker::default(),
             absences: Absences::default(),

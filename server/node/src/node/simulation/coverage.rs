@@ -36,7 +36,6 @@ rules! {
     ReadyWithKeys: "startup: a node with seeds is ready with the keys of its peers",
     Leaving: "snapshot: a leaving node is unready",
     DiskFault: "snapshot: a node with a disk fault is unready",
-    LosesSeeds: "snapshot: a serving node is alone, and reaches no seed",
     FallsBehind: "snapshot: a serving node has fallen behind",
     AwaitsCatalog: "snapshot: a node waits for the catalog",
     SilentNewcomer: "snapshot: all peers of a ready node are silent",
@@ -111,7 +110,6 @@ impl Fleet {
         let replica = snapshot.store_service.replica();
         let readiness = match reason {
             Some(Unready::Leaving) => Some(Rule::Leaving),
-            Some(Unready::NoSeedReached) if run.was_ready => Some(Rule::LosesSeeds),
             Some(Unready::NoSeedReached) => Some(Rule::AwaitsSeed),
             Some(Unready::SeedUnresolved) => Some(Rule::AwaitsName),
             Some(Unready::MayBeKnown) => Some(Rule::AwaitsVisitor),

@@ -15,7 +15,7 @@ use rumormill::{Instant, NodeName};
 use rumormill_sim::ProcessId;
 
 use super::cluster::{Cluster, SERVER_NAME};
-use super::separation::Transport;
+use super::wiretap::Transport;
 
 /// Time for which gossip still goes to a member that has been declared dead.
 const GOSSIP_TO_DEAD: Duration = Duration::from_secs(30);

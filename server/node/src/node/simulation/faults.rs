@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use super::checks::{Verdict, require};
 use super::cluster::Fault;
-use super::fleet::{Fleet, SECOND};
-use super::open_faults::OpenFault;
-use super::story::HALF;
+use super::fleet::{Fleet, HALF, SECOND};
 use super::writer::DiskFault;
 
 impl Fleet {
@@ -34,7 +32,7 @@ impl Fleet {
             process.writer.as_mut().unwrap().fault = Some((fault, ctl.now() + lasts));
         });
         self.write(index);
-        if OpenFault::UnnoticedDiskFault.is_drawn() && self.chance.happens(HALF) {
+        if self.chance.happens(HALF) {
             return Ok(());
         }
         // The write reaches the disk within this time, so that the writer notices the fault.

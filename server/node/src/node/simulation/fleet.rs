@@ -19,7 +19,7 @@ use super::coverage::Rule;
 use super::disk::MemoryDisk;
 use super::exemptions::{Boot, Exemptions};
 use super::process::{Process, virtual_time};
-use super::separation::Wiretap;
+use super::wiretap::Wiretap;
 use super::writer::VirtualWriter;
 use crate::node::app::{AppSettings, KvApp};
 use crate::node::command::Command;
@@ -29,6 +29,8 @@ use crate::node::setup::{ExtraSettings, NodeSetup, Storage};
 use crate::node::snapshot::NodeSnapshot;
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
+pub(super) const HALF: Ratio = Ratio::percent(50);
+pub(super) const SOMETIMES: Ratio = Ratio::percent(35);
 
 pub(super) struct Fleet {
     pub(super) world: World<Process, Wiretap>,

@@ -11,8 +11,7 @@ use tokio::sync::oneshot;
 
 use super::coverage::Rule;
 use super::disk::MemoryDisk;
-use super::fleet::Fleet;
-use super::story::SOMETIMES;
+use super::fleet::{Fleet, SOMETIMES};
 use crate::node::command::Command;
 
 impl Fleet {

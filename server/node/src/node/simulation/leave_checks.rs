@@ -46,8 +46,9 @@ impl Fleet {
         let has_losses = report.has_losses();
         self.note(format_args!("machine {index} has left, with losses: {has_losses}; {report}"));
         self.count_leave(index, leave, report);
-        let needs_heir =
-            leave.decommissions || self.writer(index).is_none() || self.has_disk_fault(index);
+        let is_unsaved =
+            self.has_disk_fault(index) && !leave.keys.is_subset(&self.keys_on_disk(index));
+        let needs_heir = leave.decommissions || self.writer(index).is_none() || is_unsaved;
         require!(
             has_losses || !needs_heir || leave.keys_without_heir.is_empty(),
             "no staying node without a disk fault has the keys {:?}",

@@ -17,12 +17,12 @@
 //! | `checks` | the passing of time, under the checks of the contract |
 //! | `start_checks` | the checks of readiness |
 //! | `leave_checks` | the checks of a leave and its report |
+//! | `wiretap` | the record of who has contacted whom |
 //! | `separation` | the checks that clusters stay apart |
 //! | `exemptions` | the contacts between clusters that Known limits admits |
 //! | `neighbors` | the second cluster, the clones and the strangers that a seed draws |
 //! | `story` | the faults and the operator's steps that a seed draws |
 //! | `drills` | short stories that lead straight to rare situations |
-//! | `open_faults` | the situations that are drawn only on request, because the node still fails in them |
 //! | `coverage` | the number of seeds that reach each rule, which `--nocapture` shows |
 
 mod checks;
@@ -36,12 +36,12 @@ mod fleet;
 mod keys;
 mod leave_checks;
 mod neighbors;
-mod open_faults;
 mod process;
 mod separation;
 mod start_checks;
 mod stops;
 mod story;
+mod wiretap;
 mod writer;
 
 use std::collections::BTreeSet;

@@ -6,8 +6,8 @@ use super::checks::Verdict;
 use super::cluster::{Plan, Seeds};
 use super::disk::MemoryDisk;
 use super::exemptions::SEEDS_ANSWER_WITHIN;
-use super::fleet::{Fleet, SECOND};
-use super::story::{HALF, SOMETIMES, draw_plan};
+use super::fleet::{Fleet, HALF, SECOND, SOMETIMES};
+use super::story::draw_plan;
 
 /// Minimum time until an address goes to another cluster. The last datagrams for a node that has left arrive within it.
 const REUSE_DELAY: Duration = SECOND;

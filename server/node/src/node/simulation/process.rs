@@ -36,7 +36,7 @@ impl Host for VirtualHost {
 
     fn record_running(&self) {}
 
-    fn may_advertise(&self, _: std::net::SocketAddr) -> bool {
+    fn may_advertise(&self, _: SocketAddr) -> bool {
         false
     }
 

@@ -16,12 +16,9 @@ use super::cluster::{Fault, Plan, Seeds};
 use super::coverage::Rule;
 use super::disk::MemoryDisk;
 use super::drills;
-use super::fleet::{Fleet, SECOND};
+use super::fleet::{Fleet, HALF, SECOND, SOMETIMES};
 use crate::node::command::Command;
 use crate::node::unready::Unready;
-
-pub(super) const HALF: Ratio = Ratio::percent(50);
-pub(super) const SOMETIMES: Ratio = Ratio::percent(35);
 
 /// The steps of a story, from the founding of its cluster on.
 pub(super) type Story = fn(&mut Fleet) -> Verdict;

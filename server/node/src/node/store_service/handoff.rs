@@ -81,6 +81,9 @@ impl StoreService {
     pub(crate) fn start_handoff(&mut self, now: Instant) {
         self.driver.start_handoff(&mut self.replica, now);
         self.handoff.start(now);
+        if let Some(disk) = &mut self.disk {
+            self.last_change = disk.flush(self.replica.store_mut());
+        }
     }
 
     /// Looks for an heir, also among the `claimants` of members' names. Returns whether there is nothing more to wait for.
@@ -93,7 +96,11 @@ impl StoreService {
         let mut facts = HandoffFacts::default();
         facts.is_durable = self.is_on_disk();
         self.handoff.seek_heir(node, now, &self.replica, facts, claimants);
-        self.handoff.is_over(now, &self.replica, facts)
+        // A report that counts on the disk waits for the last write, because only that write can reveal a fault.
+        let awaits_disk = facts.is_durable
+            && self.replica.lacks_heir()
+            && self.disk.as_ref().is_some_and(|disk| !disk.has_saved(self.last_change));
+        !awaits_disk && self.handoff.is_over(now, &self.replica, facts)
     }
 
     /// Ends the handoff, whether or not the store has drained.

@@ -12,8 +12,8 @@ use rumormill_sim::Ratio;
 
 use super::checks::Verdict;
 use super::cluster::Seeds;
-use super::fleet::{Fleet, SECOND};
-use super::story::{HALF, Story};
+use super::fleet::{Fleet, HALF, SECOND};
+use super::story::Story;
 
 /// Number of drills that each seed runs.
 const DRILLS_PER_SEED: usize = 3;

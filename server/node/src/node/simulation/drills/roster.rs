@@ -5,8 +5,7 @@ use rumormill_sim::Ratio;
 use super::super::checks::{PROMPTLY, Verdict, require};
 use super::super::cluster::{Fault, Seeds};
 use super::super::coverage::Rule;
-use super::super::fleet::{Fleet, SECOND};
-use super::super::story::HALF;
+use super::super::fleet::{Fleet, HALF, SECOND};
 use super::WORKING_SEEDS;
 
 impl Fleet {

@@ -7,9 +7,7 @@ use tokio::sync::oneshot;
 use super::super::checks::{Verdict, require};
 use super::super::cluster::{Fault, Seeds};
 use super::super::coverage::Rule;
-use super::super::fleet::{Fleet, SECOND};
-use super::super::open_faults::OpenFault;
-use super::super::story::HALF;
+use super::super::fleet::{Fleet, HALF, SECOND};
 use super::WORKING_SEEDS;
 use crate::node::command::Command;
 use crate::node::unready::Unready;
@@ -33,9 +31,6 @@ impl Fleet {
     pub(super) fn silence_newcomer(&mut self) -> Verdict {
         let seeds = [Seeds::Addresses, Seeds::Server, Seeds::RunningNodes, Seeds::ReadyNodes];
         self.narrow_plan(&[1, 1, 1, 2], &seeds, HALF);
-        if self.cluster.plan.seeds == Seeds::RunningNodes && !OpenFault::NewcomerAsSeed.is_drawn() {
-            self.cluster.plan.has_server = true;
-        }
         self.found_with_keys()?;
         for index in self.running() {
             self.run_mut(index).must_stay_ready = true;
@@ -46,16 +41,15 @@ impl Fleet {
         self.run_until_listed(viewer, listed);
         let lasts = self.chance.between(2 * SECOND, 40 * SECOND);
         self.begin_fault_for(Fault::CutOff(newcomer), lasts);
-        if !OpenFault::CutOffWhileLoading.is_drawn() {
+        // Known limits: "A node that is cut off while it loads". The checks make no exception for that fault, so the
+        // newcomer is left running only on request.
+        if std::env::var_os("RUMORMILL_OPEN_FAULTS").is_none() {
             self.pass(SECOND / 2)?;
             if self.is_unanswered(newcomer) {
                 self.pass(lasts.saturating_sub(SECOND))?;
             }
             self.kill(newcomer);
             self.outlast_fault()?;
-            if self.cluster.plan.has_server && !OpenFault::ServerBeforeSeeds.is_drawn() {
-                return Ok(());
-            }
         }
         self.recover()
     }

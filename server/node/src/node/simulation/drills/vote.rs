@@ -6,8 +6,7 @@ use rumormill_sim::Ratio;
 use super::super::checks::{Verdict, require};
 use super::super::cluster::Seeds;
 use super::super::coverage::Rule;
-use super::super::fleet::{Fleet, SECOND};
-use super::super::story::{HALF, SOMETIMES};
+use super::super::fleet::{Fleet, HALF, SECOND, SOMETIMES};
 use super::WORKING_SEEDS;
 use crate::node::unready::Unready;
 
