@@ -96,6 +96,8 @@ pub(super) struct Run {
     pub(super) own_keys: Vec<String>,
     /// The other machines that were running at the start, each with the keys that it had then.
     pub(super) keys_of_peers: Vec<(usize, BTreeSet<String>)>,
+    /// The other machines that still listed the node's predecessor as live at the start.
+    pub(super) listed_by: Vec<usize>,
     pub(super) leave: Option<LeaveRequest>,
 }
 
@@ -113,6 +115,7 @@ impl Run {
             has_met_member: false,
             own_keys: Vec::new(),
             keys_of_peers,
+            listed_by: Vec::new(),
             leave: None,
         }
     }
@@ -126,6 +129,8 @@ pub(super) struct LeaveRequest {
     pub(super) keys: BTreeSet<String>,
     /// Those of `keys` that no staying node without a disk fault has held since then.
     pub(super) keys_without_heir: BTreeSet<String>,
+    /// The staying nodes without a disk fault at the last look. They may have confirmed keys since then.
+    pub(super) heirs: Vec<usize>,
     pub(super) report: oneshot::Receiver<LeaveReport>,
 }
 

@@ -302,7 +302,9 @@ impl Fleet {
         self.cluster.recent_addrs.push(setup.bind);
         let id = self.spawn(boot, &setup);
         let peers = self.running().into_iter().map(|it| (it, self.keys_in_memory(it))).collect();
-        self.cluster.machines[index].run = Some(Run::new(id, self.world.now(), peers));
+        let listed_by = self.running().into_iter().filter(|&it| self.lists(it, index)).collect();
+        self.cluster.machines[index].run =
+            Some(Run { listed_by, ..Run::new(id, self.world.now(), peers) });
         self.apply_fault();
         let random = RandomSeeds {
             store: *self.chance.node_seed().first_chunk().unwrap(),

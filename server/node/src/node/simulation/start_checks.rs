@@ -111,7 +111,9 @@ impl Fleet {
         for peer in self.steady() {
             let missing = self.cluster.settled_keys.iter().find(|key| !self.has_key(index, key));
             require!(missing.is_none(), "machine {index} is ready without the key {missing:?}");
-            require!(self.lists(peer, index), "machine {index} is ready before {peer} lists it");
+            // After a very quick restart, a peer may accept the node first, and then hear of the predecessor's leave.
+            let has_accepted = self.lists(peer, index) || self.run(index).listed_by.contains(&peer);
+            require!(has_accepted, "machine {index} is ready before {peer} lists it");
         }
         Ok(())
     }
