@@ -243,7 +243,7 @@ def two_restores(context):
         first.send_signal(signal.SIGSTOP)
         expect("another restore" in operate(server, "restore", file).stderr, "the second restore has not waited")
         first.send_signal(signal.SIGCONT)
-        expect(first.wait() == 0, "the first restore has not taken a new turn:", first.log())
+        expect(first.wait() != 0 and "nothing is rolled back" in first.log(), "the first restore says:", first.log())
         filling.check(server)
         expect(not server.get("/v1/session/list").json(), "a session is left")
 

@@ -17,7 +17,7 @@ use kv_config::terminal::{escape, escape_json};
 use kv_config::text_file::{self, BadText};
 use rumormill_coord::backup::{ESTIMATE_HEADER, KEYS_HEADER, REDIS_KEYS_HEADER, VERSION, ending};
 use rumormill_coord::command::SessionId;
-use rumormill_coord::restore::{self, DataRestore, Dataset, KeyContent, RestoreError, Restored};
+use rumormill_coord::restore::{self, DataRestore, KeyContent, RestoreError, Restored};
 use rumormill_lock::ClientError;
 use rumormill_lock::blocking::Client;
 use serde::Deserialize;
@@ -27,14 +27,13 @@ use thiserror::Error;
 pub use self::destination::{is_standard_stream, save_download};
 use self::progress::Progress;
 pub(crate) use self::progress::RestoreProgress;
+pub(crate) use self::turn::Turn;
 use crate::keys::KeyRestorer;
 use crate::operate::is_without_leader;
 use crate::redis_data::{self, DataRestorer, DataSnapshot};
 
 /// Maximum size in bytes of a backup that is restored from a pipe or a device, which might never end.
 const PIPED_LEN_MAX: u64 = 4 << 30;
-/// Number of times that a restore continues after an outage has cost it its turn.
-const NEW_TURNS_MAX: usize = 10;
 /// Size in bytes of the buffer through which a backup is copied.
 const BUFFER_LEN: usize = 256 << 10;
 
@@ -340,26 +339,33 @@ pub fn restore(
     let Backup { keys, redis } = read(path, &text)?;
     let keys_len: usize = keys.iter().map(|(key, content)| key.len() + content.value.len()).sum();
     progress.set_expected(keys_len + redis.as_ref().map_or(0, DataSnapshot::writes_len));
-    let mut data = None;
-    if let Some(redis) = redis {
-        let cell = DataRestorer { client, progress: &progress };
-        let later_ms = redis.behind_ms().wrapping_sub(cell.behind_ms()?);
-        data = Some(redis.read(later_ms).ok_or_else(|| BackupError::NoBackup {
-            path: path.to_owned(),
-            reason: "the data of Redis' clients are damaged".to_owned(),
-        })?);
-    }
-    drop(text);
-    let mut outcome = restore_in_turn(client, &mut progress, &keys, data.clone(), overwrite);
-    for _ in 0..NEW_TURNS_MAX {
-        if outcome.is_err() && progress.has_lost_turn() {
-            // Another restore may have run since, so the plan is made anew. The first error stays, because only that one
-            // says that the restore is partial.
-            outcome =
-                restore_in_turn(client, &mut progress, &keys, data.clone(), overwrite).or(outcome);
+    let turn = Turn::take(client).map_err(RestoreError::Unseen)?;
+    let mut cell = DataRestorer { client, progress: &progress, turn: &turn };
+    let plan = match redis {
+        Some(redis) => {
+            let later_ms = redis.behind_ms().wrapping_sub(cell.behind_ms()?);
+            let data = redis.read(later_ms).ok_or_else(|| BackupError::NoBackup {
+                path: path.to_owned(),
+                reason: "the data of Redis' clients are damaged".to_owned(),
+            })?;
+            Some(DataRestore::new(&mut cell, data, overwrite)?)
         }
+        None => None,
+    };
+    drop(text);
+    let redis_keys = plan.as_ref().map_or(Ok(0), |plan| plan.restore(&mut cell))?;
+    let restored = restore::restore(
+        &mut KeyRestorer { client, progress: &progress, turn: &turn },
+        &keys,
+        overwrite,
+    );
+    if let (Err(error), Some(plan)) = (&restored, &plan)
+        && !matches!(error, RestoreError::Silent(_))
+    {
+        plan.undo(&mut cell)?;
     }
-    let (Restored { keys, held, ended, free }, redis_keys) = outcome?;
+    let Restored { keys, held, ended, free } = restored?;
+    turn.finish();
     progress.finish();
     if is_json {
         let summary = json!({ "keys": keys, "redis_keys": redis_keys, "held": held, "ended": ended, "free": free });
@@ -376,27 +382,6 @@ pub fn restore(
         writeln!(out, "{} is a lock that nobody holds: it may name a former holder", escape(&key))?;
     }
     Ok(())
-}
-
-/// Waits for the turn, and writes what the cell lacks. Returns the outcome for the keys, and the number of Redis keys.
-fn restore_in_turn(
-    client: &Client,
-    progress: &mut RestoreProgress,
-    keys: &BTreeMap<String, KeyContent>,
-    data: Option<Dataset>,
-    overwrite: bool,
-) -> Result<(Restored, usize), RestoreError<ClientError>> {
-    progress.wait_for_turn(client).map_err(RestoreError::Unseen)?;
-    let mut cell = DataRestorer { client, progress };
-    let plan = data.map(|data| DataRestore::new(&mut cell, data, overwrite)).transpose()?;
-    let redis_keys = plan.as_ref().map_or(Ok(0), |plan| plan.restore(&mut cell))?;
-    let restored = restore::restore(&mut KeyRestorer { client, progress }, keys, overwrite);
-    if let (Err(error), Some(plan)) = (&restored, &plan)
-        && !matches!(error, RestoreError::Silent(_))
-    {
-        plan.undo(&mut cell)?;
-    }
-    Ok((restored?, redis_keys))
 }
 
 #[cfg(test)]

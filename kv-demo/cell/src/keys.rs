@@ -7,7 +7,7 @@ use rumormill_lock::ClientError;
 use rumormill_lock::blocking::Client;
 use serde_json::{Value, json};
 
-use crate::backup::RestoreProgress;
+use crate::backup::{RestoreProgress, Turn};
 use crate::operate::parse;
 
 /// Parses a key of a response. `None` if the key does not exist.
@@ -55,6 +55,7 @@ pub(crate) fn fetch_records(
 pub(crate) struct KeyRestorer<'a> {
     pub(crate) client: &'a Client,
     pub(crate) progress: &'a RestoreProgress,
+    pub(crate) turn: &'a Turn,
 }
 
 impl KeyRestorer<'_> {
@@ -86,17 +87,23 @@ impl KeyRestorer<'_> {
 impl KeyClient for KeyRestorer<'_> {
     type NoResponse = ClientError;
 
+    fn on_rollback(&mut self) {
+        self.turn.on_rollback();
+    }
+
     fn read(&mut self, keys: &[&str]) -> Result<Vec<Option<CurrentKey>>, ClientError> {
         fetch_records(self.client, keys, "consistent")?.iter().map(parse_key).collect()
     }
 
     fn change(&mut self, steps: &[KeyChange]) -> Result<Result<u64, ChangeFailure>, ClientError> {
         if self.progress.is_interrupted() {
+            self.turn.release();
             self.progress.exit_interrupted();
         }
         let len =
             |step: &KeyChange| step.key.len() + step.to.as_ref().map_or(0, |to| to.value.len());
-        self.progress.on_write(steps.iter().map(len).sum())?;
+        self.turn.confirm(self.client)?;
+        self.progress.on_write(steps.iter().map(len).sum());
         if let [step @ KeyChange { to: Some(content @ KeyContent { owner: Some(_), .. }), .. }] =
             steps
         {

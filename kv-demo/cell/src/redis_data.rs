@@ -12,7 +12,7 @@ use rumormill_lock::download::Download;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::backup::{RestoreProgress, read_mode};
+use crate::backup::{RestoreProgress, Turn, read_mode};
 use crate::operate;
 
 /// Path of the data in the HTTP API.
@@ -89,6 +89,7 @@ pub(crate) fn parse(text: &str) -> Option<DataSnapshot<'_>> {
 pub(crate) struct DataRestorer<'a> {
     pub(crate) client: &'a Client,
     pub(crate) progress: &'a RestoreProgress,
+    pub(crate) turn: &'a Turn,
 }
 
 impl DataRestorer<'_> {
@@ -119,6 +120,10 @@ impl DataRestorer<'_> {
 impl DataClient for DataRestorer<'_> {
     type NoResponse = ClientError;
 
+    fn on_rollback(&mut self) {
+        self.turn.on_rollback();
+    }
+
     fn read(&mut self) -> Result<(Dataset, u64), ClientError> {
         let text = fetch(self.client, false)?.ok_or(ClientError::NoCell)?;
         let snapshot = parse(&text).ok_or(ClientError::NoCell)?;
@@ -138,9 +143,11 @@ impl DataClient for DataRestorer<'_> {
                     let _ = self.send_part(std::slice::from_ref(key), &write);
                 }
             }
+            self.turn.release();
             self.progress.exit_interrupted();
         }
-        self.progress.on_write(writes.len())?;
+        self.turn.confirm(self.client)?;
+        self.progress.on_write(writes.len());
         self.send_part(keys, writes)
     }
 }

@@ -98,6 +98,10 @@ pub trait KeyClient {
         &mut self,
         steps: &[KeyChange],
     ) -> Result<Result<u64, ChangeFailure>, Self::NoResponse>;
+
+    /// Announces that all further writes revert the restore.
+    #[doc(hidden)]
+    fn on_rollback(&mut self) {}
 }
 
 /// Result of a successful restore.
@@ -227,6 +231,7 @@ pub fn restore<K: KeyClient>(
 
 /// Reverts restored keys, except those that other clients have changed since. Returns `false` if a restored key remains.
 fn revert<K: KeyClient>(cell: &mut K, steps: &[KeyChange]) -> Result<bool, K::NoResponse> {
+    cell.on_rollback();
     let mut is_reverted = true;
     for part in parts(steps) {
         let mut part = part.to_vec();

@@ -6,11 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use kv_config::signals;
-use kv_config::terminal::{escape, tell};
-use rumormill_lock::ClientError;
-use rumormill_lock::blocking::Client;
+use kv_config::terminal::tell;
 
-use super::turn::Turn;
 use crate::lock::EXIT_INTERRUPTED;
 
 /// Size in bytes below which a transfer is too short for a report.
@@ -50,8 +47,6 @@ impl Progress {
 pub(crate) struct RestoreProgress {
     progress: Progress,
     state: Arc<Mutex<RestoreState>>,
-    /// `None` until the restore has got the turn.
-    turn: Option<Turn>,
 }
 
 /// The state that a restore shares with the handler of the termination signals.
@@ -110,19 +105,7 @@ impl RestoreProgress {
                 "restored {done} of at most {expected} MiB; the restore is partial until this command succeeds"
             )
         };
-        Ok(Self { progress: Progress::new(0, describe), state, turn: None })
-    }
-
-    /// Waits until no other restore runs. Call this before reading from the cell.
-    pub(super) fn wait_for_turn(&mut self, client: &Client) -> Result<(), ClientError> {
-        self.turn = None;
-        self.turn = Some(Turn::take(client)?);
-        Ok(())
-    }
-
-    /// Returns whether the restore had the turn, and was then out of touch with the cell for too long.
-    pub(super) fn has_lost_turn(&self) -> bool {
-        self.turn.as_ref().is_some_and(Turn::is_lost)
+        Ok(Self { progress: Progress::new(0, describe), state })
     }
 
     /// Sets the size in bytes of all names and values in the backup.
@@ -138,27 +121,18 @@ impl RestoreProgress {
 
     /// Reports how far the restore has come, and ends the process.
     pub(crate) fn exit_interrupted(&self) -> ! {
-        self.turn.iter().for_each(Turn::release);
         lock(&self.state).exit()
     }
 
     /// Must be called before each request that writes, with the size in bytes of its names and values.
-    pub(crate) fn on_write(&self, len: usize) -> Result<(), ClientError> {
-        self.turn.iter().try_for_each(Turn::confirm)?;
+    pub(crate) fn on_write(&self, len: usize) {
         lock(&self.state).stage = RestoreStage::Writing;
         self.progress.advance(len);
-        Ok(())
     }
 
     /// Records that the whole backup is restored.
     pub(super) fn finish(&self) {
         lock(&self.state).stage = RestoreStage::Complete;
-        if let Some(Turn::Unchecked(refusal)) = &self.turn {
-            tell(format_args!(
-                "kv-demo: make sure that no other restore was running, because the cell refused the session that excludes one: {}",
-                escape(&refusal.to_string())
-            ));
-        }
         if self.is_interrupted() {
             self.exit_interrupted();
         }

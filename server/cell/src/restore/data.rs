@@ -48,6 +48,10 @@ pub trait DataClient {
         keys: &[KeyVersion],
         writes: &[u8],
     ) -> Result<Result<u64, String>, Self::NoResponse>;
+
+    /// Announces that all further writes revert the restore.
+    #[doc(hidden)]
+    fn on_rollback(&mut self) {}
 }
 
 /// A planned restore: the backup, and a copy of the cell's previous data for reverting it.
@@ -121,6 +125,7 @@ impl DataRestore {
     ///
     /// [`RestoreError`] if not all keys could be reverted.
     pub fn undo<D: DataClient>(&self, cell: &mut D) -> Result<(), RestoreError<D::NoResponse>> {
+        cell.on_rollback();
         let mut tries = 0..RETRIES;
         loop {
             let (now, now_ms) = cell.read().map_err(RestoreError::Silent)?;

@@ -122,7 +122,7 @@ impl KvApp {
         node.join(time.now, &seeds);
         // Each address is tried once. Afterwards the roster searches for the members by name.
         node.join(time.now, &members);
-        roster.try_servers_if_moved(node, time.now);
+        roster.on_start(node, time.now, &*host);
         let contacted =
             seeds.iter().chain(&members).copied().filter(|&seed| seed != node.local().addr);
         let mut startup = Startup::new(started_at, contacted, seed_names.hosts().next().is_some());

@@ -54,6 +54,8 @@ pub(super) struct Roster {
     seeds: Option<BTreeSet<String>>,
     /// The address at which the members know this node. It is `None` if the saved roster does not say.
     own_addr: Option<SocketAddr>,
+    /// That address, if the host lacked it at the start and the node has not returned to it yet.
+    late_addr: Option<SocketAddr>,
     /// The encoding that the disk has.
     saved: Bytes,
     /// Version of the member list at the last update. `None` forces an update.
@@ -118,8 +120,11 @@ impl Roster {
         self.own_addr.is_some_and(|known| known != node.local().addr)
     }
 
-    /// Tries each saved server once if the node has moved, because such a node does not search for them later.
-    pub(super) fn try_servers_if_moved(&self, node: &mut Node, now: Instant) {
+    /// Handles a start at another address than the saved one.
+    pub(super) fn on_start(&mut self, node: &mut Node, now: Instant, host: &dyn Host) {
+        // If the host still has the saved address, the settings have chosen another one on purpose.
+        self.late_addr = self.own_addr.filter(|&addr| !host.may_advertise(addr));
+        // A node that has moved does not search for its servers later, so it tries each of them now.
         for (name, entry) in &self.entries {
             if entry.kind == EntryKind::Server && self.has_moved(node) {
                 node.seek_member(now, name, entry.addr);
@@ -212,7 +217,7 @@ impl Roster {
         if self.has_moved(node)
             && node.live_members() == 1
             && self.unmet().next().is_some()
-            && let Some(addr) = self.own_addr.filter(|&addr| host.may_advertise(addr))
+            && let Some(addr) = self.late_addr.take_if(|addr| host.may_advertise(*addr))
         {
             tracing::info!(%addr, "advertising the address at which the saved members know this node");
             node.set_addr(now, addr);

@@ -62,6 +62,11 @@ impl NodeSnapshot<'_> {
         if let Some(fault) = self.store_service.disk_fault().or_else(|| self.host.file_fault()) {
             return Some(Unready::Host(fault));
         }
+        // An empty node that has never met anybody may have taken itself for the first node only because a lookup failed.
+        let is_empty = replica.store().keys() == 0 && replica.store().deleted() == 0;
+        if is_empty && self.node.seeds_waiting() > 0 && self.node.members().nth(1).is_none() {
+            return Some(Unready::NoSeedReached);
+        }
         if replica.store().has_too_many_writers() {
             return Some(Unready::TooManyWriters);
         }

@@ -33,10 +33,7 @@ impl Fleet {
 
     /// Checks that a newcomer's silence has not made a serving node unready.
     fn check_relapse(&self, index: usize, reason: &Unready) -> Verdict {
-        let blames_silence = matches!(
-            reason,
-            Unready::NoSeedReached | Unready::SilentNodes(_) | Unready::GoneNodes(_)
-        );
+        let blames_silence = matches!(reason, Unready::SilentNodes(_) | Unready::GoneNodes(_));
         require!(
             !blames_silence && !self.run(index).must_stay_ready,
             "the serving machine {index} has become unready: {reason}"
