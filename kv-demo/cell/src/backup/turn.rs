@@ -57,7 +57,8 @@ impl Turn {
             *self.session.borrow_mut() = wait_in_line(client)?;
         }
         if self.was_lost.get() && self.is_rolling_back.get() {
-            let why = "the cell has refused a key after an outage, in which another restore may have run, so nothing is rolled back";
+            let why = "the cell has refused a key after an outage, in which another restore may have run, so nothing is \
+                       rolled back. If a client has written that key, the next run names it and asks for --overwrite";
             return Err(conflict(why.to_owned()));
         }
         Ok(())

@@ -58,8 +58,6 @@ pub(crate) struct Persistence {
     flushed_cleanups: u64,
     /// Number of the store's writes at that time.
     flushed_writes: u64,
-    /// Number of the store's tombstones at that time.
-    flushed_tombstones: usize,
     /// Number of cleanups that the next commit may have in addition, for the writes that arrived during the flush.
     earned_cleanups: u64,
     /// Number of all writes and cleanups that have been queued.
@@ -84,7 +82,6 @@ impl Persistence {
             saved_cleanups: 0,
             flushed_cleanups: 0,
             flushed_writes: 0,
-            flushed_tombstones: 0,
             earned_cleanups: 0,
             queued_keys: 0,
             now: Instant::ZERO,
@@ -125,20 +122,13 @@ impl Persistence {
             (self.queued_keys + store.count_changes() as u64).saturating_sub(store.cleanups());
         if self.is_flushing() {
             // Otherwise writers could outrun the cleanups, and fill a slow disk, or the memory beside a failing disk.
-            let mut earners = writes.saturating_sub(self.flushed_writes);
-            if self.fault.is_none() {
-                // Writes that leave no tombstone must not enlarge the commits of a mass expiry.
-                earners =
-                    earners.min(store.deleted().saturating_sub(self.flushed_tombstones) as u64);
-            }
-            self.earned_cleanups = self.earned_cleanups.max(CLEANUPS_PER_WRITE * earners);
+            self.earned_cleanups = CLEANUPS_PER_WRITE * writes.saturating_sub(self.flushed_writes);
         }
         let limit = (self.saved_cleanups + self.earned_cleanups)
             .saturating_add(self.disk.pending_cleanups_max());
         store.limit_cleanups(limit);
         if store.cleanups() >= limit && !self.is_flushing() {
             (self.flushed_cleanups, self.flushed_writes) = (store.cleanups(), writes);
-            (self.flushed_tombstones, self.earned_cleanups) = (store.deleted(), 0);
             self.flush(store);
         }
     }
@@ -289,9 +279,6 @@ mod tests {
             store.delete_unseen(now, key).unwrap();
             disk.save_now(&mut store);
         }
-        disk.pace_cleanups(&mut store);
-        assert_eq!(disk.earned_cleanups, 2 * store.deleted() as u64);
-        disk.on_saved(0, Some(HostFault::DiskFull));
         disk.pace_cleanups(&mut store);
         assert_eq!((store.cleanups() > 0, disk.earned_cleanups), (true, 6));
         disk.on_saved(2, Some(HostFault::DiskFull));

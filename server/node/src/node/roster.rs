@@ -54,7 +54,7 @@ pub(super) struct Roster {
     seeds: Option<BTreeSet<String>>,
     /// The address at which the members know this node. It is `None` if the saved roster does not say.
     own_addr: Option<SocketAddr>,
-    /// That address, if the host lacked it at the start and the node has not returned to it yet.
+    /// That address, if a late network may be the reason for another one, and the node has not returned to it yet.
     late_addr: Option<SocketAddr>,
     /// The encoding that the disk has.
     saved: Bytes,
@@ -122,8 +122,9 @@ impl Roster {
 
     /// Handles a start at another address than the saved one.
     pub(super) fn on_start(&mut self, node: &mut Node, now: Instant, host: &dyn Host) {
-        // If the host still has the saved address, the settings have chosen another one on purpose.
-        self.late_addr = self.own_addr.filter(|&addr| !host.may_advertise(addr));
+        // If the host still has the saved address, the seeds have chosen another one. Without seeds, a route may be late.
+        let has_seeds = self.seeds.as_ref().is_some_and(|seeds| !seeds.is_empty());
+        self.late_addr = self.own_addr.filter(|&addr| !has_seeds || !host.may_advertise(addr));
         // A node that has moved does not search for its servers later, so it tries each of them now.
         for (name, entry) in &self.entries {
             if entry.kind == EntryKind::Server && self.has_moved(node) {
