@@ -5,7 +5,6 @@
 mod destination;
 mod older_server;
 mod progress;
-mod turn;
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _, Read, Write};
@@ -27,10 +26,10 @@ use thiserror::Error;
 pub use self::destination::{is_standard_stream, save_download};
 use self::progress::Progress;
 pub(crate) use self::progress::RestoreProgress;
-pub(crate) use self::turn::Turn;
 use crate::keys::KeyRestorer;
 use crate::operate::is_without_leader;
 use crate::redis_data::{self, DataRestorer, DataSnapshot};
+use crate::restore_turn::Turn;
 
 /// Maximum size in bytes of a backup that is restored from a pipe or a device, which might never end.
 const PIPED_LEN_MAX: u64 = 4 << 30;

@@ -13,4 +13,5 @@ pub mod operate;
 pub mod recover;
 mod redis_data;
 mod redis_stats;
+mod restore_turn;
 pub mod serve;

@@ -12,8 +12,9 @@ use rumormill_lock::download::Download;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::backup::{RestoreProgress, Turn, read_mode};
+use crate::backup::{RestoreProgress, read_mode};
 use crate::operate;
+use crate::restore_turn::Turn;
 
 /// Path of the data in the HTTP API.
 const PATH: &str = "redis/data";

@@ -40,7 +40,7 @@ struct ListedSession {
 
 impl Turn {
     /// Waits a bounded time until all earlier restores have ended.
-    pub(super) fn take(client: &Client) -> Result<Self, ClientError> {
+    pub(crate) fn take(client: &Client) -> Result<Self, ClientError> {
         let session = RefCell::new(wait_in_line(client)?);
         Ok(Self { session, was_lost: Cell::new(false), is_rolling_back: Cell::new(false) })
     }
@@ -74,7 +74,7 @@ impl Turn {
     }
 
     /// Gives up the turn after a successful restore, with a warning if the restore had no session.
-    pub(super) fn finish(self) {
+    pub(crate) fn finish(self) {
         if let Err(refusal) = self.session.into_inner() {
             tell(format_args!(
                 "kv-demo: make sure that no other restore was running, because the cell refused the session that excludes one: {}",
