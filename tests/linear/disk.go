@@ -87,6 +87,11 @@ func (d *disk) Create(ctx context.Context, _ string, _, _ uint32, _ *fuse.EntryO
 	return node, nil, fuse.FOPEN_DIRECT_IO, fs.OK
 }
 
+// Rename only has to agree, because the library then moves the file to its new name.
+func (d *disk) Rename(context.Context, string, fs.InodeEmbedder, string, uint32) syscall.Errno {
+	return fs.OK
+}
+
 func (f *file) Open(context.Context, uint32) (fs.FileHandle, uint32, syscall.Errno) {
 	// Otherwise the system would remember what the disk has lost.
 	return nil, fuse.FOPEN_DIRECT_IO, fs.OK
