@@ -70,6 +70,8 @@ pub(crate) struct Collector {
     pub(crate) budget: usize,
     /// Number of *cleanups* so far. A cleanup strips one value or drops one tombstone.
     pub(crate) cleanups: u64,
+    /// Number of cleanups that writes have made necessary, minus those that later writes have made needless.
+    pub(crate) caused_cleanups: i64,
     /// Number of cleanups at which the store pauses that work.
     pub(crate) cleanup_limit: u64,
 }
@@ -88,6 +90,7 @@ impl Collector {
             time_ms,
             budget,
             cleanups: 0,
+            caused_cleanups: 0,
             cleanup_limit: u64::MAX,
         }
     }

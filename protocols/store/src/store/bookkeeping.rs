@@ -16,6 +16,16 @@ use crate::state::collections::CountedItem;
 use crate::state::events::KeyEvent;
 use crate::table::Dots;
 
+/// Returns the number of cleanups that a live item, or a tombstone, will need unless it is overwritten.
+const fn count_future_cleanups(live: Option<CountedItem>) -> i64 {
+    match live {
+        Some(item) if item.expires == 0 => 0,
+        // The value is stripped first, and its tombstone is dropped later.
+        Some(_) => 2,
+        None => 1,
+    }
+}
+
 impl Store {
     pub(crate) fn put(&mut self, key: &[u8], item: Item) -> RowId {
         self.replace(self.table.find(key), key, item)
@@ -58,7 +68,9 @@ impl Store {
             self.note_superseded(*dot, id);
         }
         self.schedule_row(id);
-        self.add_to_totals(id, before, is_same);
+        let after = self.add_to_totals(id, before, is_same);
+        self.collector.caused_cleanups +=
+            count_future_cleanups(after) - held.map_or(0, |_| count_future_cleanups(before));
         self.note_event(id, version, KeyEvent::Deleted);
         self.note_creation(id);
         self.note_changed(id);
@@ -112,8 +124,13 @@ impl Store {
     /// Adds a live item to the totals, or queues a tombstone for garbage collection.
     ///
     /// `before` is the result of [`remove_from_totals`](Self::remove_from_totals). `is_same` is true if the visible
-    /// value has not changed.
-    fn add_to_totals(&mut self, id: RowId, before: Option<CountedItem>, is_same: bool) {
+    /// value has not changed. Returns the expiry and score that are counted now, or `None` for a tombstone.
+    fn add_to_totals(
+        &mut self,
+        id: RowId,
+        before: Option<CountedItem>,
+        is_same: bool,
+    ) -> Option<CountedItem> {
         let version = self.counted_version(id);
         match (before, version) {
             (None, Some(_)) => self.live.all.insert(id),
@@ -133,6 +150,7 @@ impl Store {
         }
         let entry = version.map(|_| self.counted(id));
         self.count_element(id, before, entry, is_same);
+        entry
     }
 
     /// Expiry and score of a live item in the totals.
