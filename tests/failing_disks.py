@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from harness import Context, Node, Server, enter_namespaces, expect, main, require, require_programs, run, wait_until
+from sick_disk import slow_syncs
 
 BLOCK = 4096
 # The ioctl that returns the position of a file's block on its device.
@@ -238,6 +239,18 @@ def server_stops_on_hanging_disk(context: Context) -> None:
     writer.check_after_reboot(disk)
 
 
+def node_leaves_on_slow_disk(context: Context) -> None:
+    """A lone node's leave waits for a slow disk, and reports a possible loss if the disk outlasts the time limit."""
+    for name, limit, is_clean in ("slow", "60s", True), ("hanging", "3s", False):
+        node = context.node(name, "--leave-timeout", limit, data_dir=context.folder / name)
+        wait_until(lambda node=node: node.put("/kv/first", "x").ok, "the node takes writes")
+        with slow_syncs(context, node, 2_500):
+            expect(node.put("/kv/last", "x").ok, "the write is refused")
+            output = node.cli("leave", timeout=90)
+        is_reported = "has not confirmed the last write" in output.text
+        expect((output.ok, is_reported) == (is_clean, not is_clean), f"the report on a {name} disk is wrong:", output)
+
+
 if __name__ == "__main__":
     main(
         database_sync_fails,
@@ -246,6 +259,7 @@ if __name__ == "__main__":
         node_sync_fails,
         service_is_not_saved,
         node_disk_hangs,
+        node_leaves_on_slow_disk,
         requests_time_out_on_hanging_disk,
         server_stops_on_hanging_disk,
     )
