@@ -69,6 +69,16 @@ impl Multicast {
         self.update_leave();
     }
 
+    /// Gives up this member's seat in a total order ahead of its [`leave`](Self::leave), so that a kill no longer costs the
+    /// group a voter. The member still sends and receives messages.
+    #[doc(hidden)]
+    pub fn retire(&mut self, now: Instant) {
+        self.enter(now);
+        if let Some(total) = &mut self.total {
+            total.retire(self.now);
+        }
+    }
+
     /// Prepares a change of identity, and returns whether it may happen now. Call this until it returns `true`.
     ///
     /// A voter first hands over its seat, because a total order stops for good if a majority restarts at once.
