@@ -1,8 +1,6 @@
 //! Groups whose members have tags that leave no room for the node's boot epoch.
 
-use rumormill::{Channel, Member};
-use rumormill_group::MachineDriver;
-use rumormill_group::multicast::{Event, Multicast, Order, Settings, total::Way};
+use rumormill_group::multicast::{Order, total::Way};
 use rumormill_tokio::simulation::simulate;
 use rumormill_tokio::{Group, GroupEvent};
 use tokio::time::{sleep, timeout};
@@ -47,42 +45,29 @@ fn a_group_delivers_the_messages_of_each_boot_of_a_member() {
 }
 
 #[test]
-fn a_member_shares_a_total_order_with_one_that_reads_no_epochs_from_tags() {
-    const TAG: &str = "in:g/log";
-    simulate(0..2, async |sim| {
-        // Release 0.1.6 runs a group in this way.
-        let old = sim.start("old").await;
-        let mut events = old.events();
-        let settings = Settings { order: Order::Total(Way::Sequencer), expect: 2, seed: [1; 32] };
-        let mut driver = old.call(|node, now| {
-            node.set_tags(now, [(TAG, "")]).unwrap();
-            let belongs = Box::new(|member: &Member<'_>| member.tag(TAG).is_some());
-            MachineDriver::new(node, Channel(0xfff0), TAG, belongs, |own| {
-                Multicast::new(now, own, &settings)
-            })
-        });
-        let new = sim.start("new").await;
-        set_long_tags(&new);
-        let group = new.group("log", settings.order, 2)?;
-        group.send("before the join").await?;
-        sleep(SECOND).await;
-        new.join_hosts(["old:7946"]).await?;
-        group.send("after the join").await?;
-
-        let mut messages = Vec::new();
-        for _ in 0..1_000 {
-            if let Ok(Some(event)) = timeout(SECOND / 50, events.next()).await {
-                driver.on_event(old.now(), &event);
+fn growing_tags_of_one_member_cost_the_others_no_message() {
+    // The first length leaves room for the advert alone, and the second for nothing.
+    for len in [450, 491] {
+        simulate(0..2, async |sim| {
+            let members = start_joined(&sim, HOSTS).await;
+            members[..2].iter().for_each(set_long_tags);
+            let groups = members
+                .each_ref()
+                .map(|it| it.group("log", Order::Total(Way::Sequencer), 3).unwrap());
+            sleep(10 * SECOND).await;
+            members[2].set_tags([("notes", "n".repeat(len))])?;
+            for number in 0..40 {
+                groups[number % 3].send(number.to_string()).await?;
+                sleep(SECOND / 20).await;
             }
-            while let Some(event) = old.call(|node, now| driver.poll(node, now)) {
-                if let Event::Message { message, .. } = event {
-                    messages.push(message);
+            for group in &groups {
+                for number in 0..40 {
+                    expect_message(group, &number.to_string()).await;
                 }
             }
-        }
-        assert_eq!(messages, ["before the join", "after the join"]);
-        Ok(group.flush(SECOND).await?)
-    });
+            Ok(())
+        });
+    }
 }
 
 #[test]
@@ -121,7 +106,7 @@ fn tags_may_take_the_room_of_the_epoch_at_any_time() {
 }
 
 #[test]
-fn a_running_group_repeats_nothing_when_a_newcomer_without_an_epoch_makes_it_fall_back() {
+fn a_running_group_repeats_nothing_when_a_newcomer_has_no_room_for_its_epoch() {
     for order in [Order::Fifo, Order::Causal, Order::Total(Way::Sequencer)] {
         simulate(0..2, async |sim| {
             let members = start_joined(&sim, HOSTS).await;
