@@ -7,16 +7,28 @@ use rumormill::{Instant, NodeName, TrafficClass};
 
 use crate::waitlist::{Ticket, Waitlist};
 
-/// A recipient, and a class of messages. Calls wait only behind others with the same destination.
-type Destination = (NodeName, TrafficClass);
+/// The waitlist that a call joins. Calls wait only behind others with the same destination.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Destination {
+    pub(crate) member: NodeName,
+    pub(crate) class: TrafficClass,
+    /// Requests wait apart from messages. A large message may lack room although its recipient's queue is empty.
+    pub(crate) is_request: bool,
+}
 
 /// The calls that wait for room in the node's queues of reliable messages.
 #[derive(Debug, Default)]
-pub(crate) struct Senders(BTreeMap<Destination, WaitingCalls>);
+pub(crate) struct Senders {
+    waiting: BTreeMap<Destination, WaitingCalls>,
+    /// The highest `rank` so far.
+    last_rank: u64,
+}
 
 #[derive(Debug, Default)]
 struct WaitingCalls {
     waitlist: Waitlist,
+    /// The destination's place in the competition for the shared memory. It moves to the back when it has been served.
+    rank: u64,
     /// Number of calls with a ticket. The waitlist may have forgotten some of them, and must not issue their tickets again.
     count: usize,
 }
@@ -24,7 +36,7 @@ struct WaitingCalls {
 impl Senders {
     /// Returns whether no other call for a destination is ahead. A new call has no ticket.
     pub(crate) fn is_first(&self, destination: &Destination, ticket: Option<Ticket>) -> bool {
-        self.0.get(destination).is_none_or(|calls| calls.waitlist.is_first(ticket))
+        self.waiting.get(destination).is_none_or(|calls| calls.waitlist.is_first(ticket))
     }
 
     /// Lets a call wait, and returns its ticket. The call must [`remove`](Self::remove) that ticket when it ends.
@@ -34,30 +46,40 @@ impl Senders {
         ticket: Option<Ticket>,
         waker: &Waker,
     ) -> Ticket {
-        let calls = self.0.entry(destination).or_default();
+        let calls = self.waiting.entry(destination).or_insert_with(|| {
+            self.last_rank += 1;
+            WaitingCalls { rank: self.last_rank, ..WaitingCalls::default() }
+        });
         calls.count += usize::from(ticket.is_none());
         calls.waitlist.insert(ticket, waker)
     }
 
     /// Removes a call, and lets the next call for its destination try.
     pub(crate) fn remove(&mut self, now: Instant, destination: &Destination, ticket: Ticket) {
-        let Some(calls) = self.0.get_mut(destination) else { return };
+        let Some(calls) = self.waiting.get_mut(destination) else { return };
+        if calls.waitlist.is_first(Some(ticket)) {
+            self.last_rank += 1;
+            calls.rank = self.last_rank;
+        }
         calls.waitlist.remove(ticket);
         calls.waitlist.offer_turn(now);
         calls.count -= 1;
         if calls.count == 0 {
-            self.0.remove(destination);
+            self.waiting.remove(destination);
         }
     }
 
     /// Lets the first call for each destination try again if messages have left the node, and ends the turns that nobody has
     /// taken. Returns the time at which the driver must call again.
     pub(crate) fn admit(&mut self, now: Instant, has_new_room: bool) -> Option<Instant> {
-        let due = self.0.values_mut().filter(|it| has_new_room || it.waitlist.has_open_turn());
-        due.filter_map(|calls| calls.waitlist.offer_turn(now)).min()
+        let due =
+            self.waiting.values_mut().filter(|it| has_new_room || it.waitlist.has_open_turn());
+        let mut due: Vec<_> = due.collect();
+        due.sort_unstable_by_key(|calls| calls.rank);
+        due.into_iter().filter_map(|calls| calls.waitlist.offer_turn(now)).min()
     }
 
     pub(crate) fn wake_all(&mut self) {
-        self.0.values_mut().for_each(|calls| calls.waitlist.wake_all());
+        self.waiting.values_mut().for_each(|calls| calls.waitlist.wake_all());
     }
 }

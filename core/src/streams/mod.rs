@@ -233,10 +233,16 @@ impl Streams {
         more: usize,
     ) -> Result<(), usize> {
         let all = cx.params.stream_buffers_max;
-        let max = if role == Role::Serve { served_share(all) } else { all };
         loop {
-            let shortage =
-                (self.buffered + self.held + self.undelivered + more).saturating_sub(max);
+            let needed = self.buffered + self.held + self.undelivered + more;
+            let mut max = all;
+            if role == Role::Serve && needed > served_share(all) {
+                // Peers get their share of what our own messages leave. A few large ones would otherwise lock all peers out.
+                let own = self.open.values().filter(|stream| stream.role == Role::Message);
+                let own = own.map(|stream| stream.outgoing.len()).sum::<usize>().min(all);
+                max = own + served_share(all - own);
+            }
+            let shortage = needed.saturating_sub(max);
             if shortage == 0 {
                 return Ok(());
             }

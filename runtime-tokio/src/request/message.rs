@@ -14,7 +14,7 @@ use rumormill::Channel;
 use super::RequestError;
 
 /// Channel of the messages that carry all requests and answers. The application's channel is inside the request.
-pub(super) const CHANNEL: Channel = Channel(0xfff3);
+pub(crate) const CHANNEL: Channel = Channel(0xfff3);
 /// Prefix of each message. Earlier releases let applications use this channel, so messages without the prefix are still
 /// delivered to the application.
 const MAGIC: &[u8] = b"\xffreq";
