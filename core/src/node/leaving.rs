@@ -173,6 +173,16 @@ impl Node {
         }
     }
 
+    /// Like [`exempt_from_drain`](Self::exempt_from_drain), but the drain still waits for the channel's relayed broadcasts
+    /// while they advance. The members would otherwise report them as missed, since a gap does not show its channel.
+    #[doc(hidden)]
+    pub fn exempt_from_losses(&mut self, channel: Channel) {
+        if self.cx.drains(channel) {
+            self.exempt_from_drain(channel);
+            self.cx.awaited_in_drain.push(channel);
+        }
+    }
+
     /// Returns whether this node has begun to leave. Other members still list a node that drains as alive.
     #[must_use]
     pub const fn is_leaving(&self) -> bool {
@@ -217,6 +227,9 @@ impl Node {
             return;
         }
         leave.drain = None;
+        // Exempt broadcasts do not count as abandoned, even if the drain has waited for them.
+        cx.awaited_in_drain.clear();
+        let broadcasts = broadcast.drain_status(cx, membership);
         leave.abandoned.broadcasts = broadcasts.pending + broadcasts.undeliverable;
         if messages_progress_at.is_some() {
             // These messages have had their time, and must not hold up the announcement as well.
