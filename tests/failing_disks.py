@@ -6,6 +6,7 @@ import os
 import shutil
 import signal
 import struct
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -251,6 +252,18 @@ def node_leaves_on_slow_disk(context: Context) -> None:
         expect((output.ok, is_reported) == (is_clean, not is_clean), f"the report on a {name} disk is wrong:", output)
 
 
+def second_signal_ends_wait_for_disk(context: Context) -> None:
+    """A second signal stops a lone node whose leave waits for a slow disk."""
+    node = context.node("a", data_dir=context.folder / "a")
+    wait_until(lambda: node.put("/kv/first", "x").ok, "the node takes writes")
+    with slow_syncs(context, node, 4_000):
+        expect(node.put("/kv/last", "x").ok, "the write is refused")
+        node.send_signal(signal.SIGTERM)
+        time.sleep(1.5)
+        node.send_signal(signal.SIGTERM)
+        expect(node.wait() == 130, "the node has waited for its disk")
+
+
 if __name__ == "__main__":
     main(
         database_sync_fails,
@@ -260,6 +273,7 @@ if __name__ == "__main__":
         service_is_not_saved,
         node_disk_hangs,
         node_leaves_on_slow_disk,
+        second_signal_ends_wait_for_disk,
         requests_time_out_on_hanging_disk,
         server_stops_on_hanging_disk,
     )

@@ -72,6 +72,12 @@ impl Leave {
         node.shorten_leave(now, Duration::ZERO);
     }
 
+    /// Returns whether a second signal has ended a wait for the disk. Closing that disk would only continue the wait.
+    pub(super) const fn abandons_disk(&self) -> bool {
+        self.is_aborted
+            && matches!(self.step, Step::Announcing(report) if report.handoff.was_held_up_by_disk())
+    }
+
     /// Returns how the node has stopped.
     pub(super) fn ending(&self, node: &Node) -> Ending {
         let has_losses = self.report(node).is_some_and(|report| report.has_losses());
