@@ -84,7 +84,7 @@ step_clippy() {
     # The image has no laboratory, and users of the simulator do not get our test tools.
     check cargo clippy --package kv-demo --no-default-features --bins -- -D warnings
     check cargo clippy --package rumormill-sim --no-default-features -- -D warnings
-    for folder in lab/compare lab/footprint lab/networks/drivers/rumormill lab/worlds tests/repository; do
+    for folder in lab/compare lab/footprint lab/networks/drivers/rumormill lab/regressions lab/worlds tests/repository; do
         check cargo clippy --manifest-path "$folder/Cargo.toml" --locked --all-targets -- -D warnings
     done
 }

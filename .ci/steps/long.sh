@@ -10,6 +10,12 @@ step_whole_test() {
     fi
 }
 
+# No drawn program fares worse with this library than with that of the latest release.
+step_regressions() {
+    needs history
+    lab/regressions/compare.py
+}
+
 # The quick tests pass without the features that the rest of the workspace turns on.
 step_quick() {
     CARGO_TARGET_DIR=$CARGO_TARGET_DIR/quick env -u RUMORMILL_WHOLE -u STORE_SEEDS -u RUSTC_WRAPPER cargo quick

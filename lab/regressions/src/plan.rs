@@ -1,0 +1,302 @@
+//! Draws a *plan*: the hosts, what their programs do, and what happens to them.
+//!
+//! A plan has its own generator, and is complete before the run begins. Both builds therefore live the same history.
+
+use std::fmt;
+use std::time::Duration;
+
+use fastrand::Rng;
+
+pub const HOSTS_MAX: usize = 8;
+/// Maximum duration of an activity.
+pub const DURATION_MAX: Duration = Duration::from_secs(40);
+/// Time of the first event, after the start of the founders. All activities run at this time, so that they meet.
+const CLIMAX: Duration = Duration::from_secs(35);
+const HAS_BULK_AND_QUERIES: bool = cfg!(feature = "bulk-and-queries");
+/// Limits of one activity, summed over all its receivers. They keep the processor time of a run below about a second.
+const DELIVERIES_MAX: f64 = 4_000.0;
+const DELIVERED_BYTES_MAX: f64 = 5e6;
+
+#[derive(Debug)]
+pub struct Host {
+    pub delay: Duration,
+    pub loss_percent: u8,
+    pub kbit: u64,
+    pub tag_len: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Broadcasts,
+    Messages,
+    Requests,
+    Queries,
+    Writes,
+    FifoGroup,
+    TotalGroup,
+}
+
+/// A series of calls of one kind. Each activity has its own channel, map or group.
+#[derive(Debug)]
+pub struct Activity {
+    pub kind: Kind,
+    pub senders: Vec<usize>,
+    /// The only recipient of messages or requests. Without one, each sender has a loop for each other founder.
+    pub recipient: Option<usize>,
+    pub len: usize,
+    pub begins_at: Duration,
+    pub duration: Duration,
+    /// Time between two bursts of one loop.
+    pub interval: Duration,
+    pub burst: usize,
+    /// Time for which a handler works on a request.
+    pub handler: Duration,
+    pub is_bulk: bool,
+}
+
+/// A disturbance that happens `count` times, with `gap` in between.
+#[derive(Clone, Copy, Debug)]
+pub struct Stall {
+    pub duration: Duration,
+    pub count: u8,
+    pub gap: Duration,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Incident {
+    Pause(Stall),
+    Outage(Stall),
+    Join,
+    /// A newcomer's firewall lets nothing in after the join, and the newcomer is killed after this time.
+    BadJoin(Duration),
+    Tags(usize),
+    Crash {
+        restart_after: Option<Duration>,
+    },
+    /// The member leaves, and is killed if that takes over 10 s.
+    Leave {
+        restart_after: Option<Duration>,
+    },
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Event {
+    pub at: Duration,
+    pub host: usize,
+    pub incident: Incident,
+}
+
+#[derive(Debug)]
+pub struct Plan {
+    pub hosts: Vec<Host>,
+    /// Number of hosts that run from the beginning. A further host joins in an event.
+    pub founders: usize,
+    pub activities: Vec<Activity>,
+    pub events: Vec<Event>,
+}
+
+/// Draws on a logarithmic scale, so that each order of magnitude is equally likely.
+fn draw_scaled(rng: &mut Rng, low: f64, high: f64) -> f64 {
+    low * (high / low).powf(rng.f64())
+}
+
+fn draw_time(rng: &mut Rng, low_ms: f64, high_ms: f64) -> Duration {
+    Duration::from_millis(draw_scaled(rng, low_ms, high_ms) as u64)
+}
+
+/// Draws the length of a tag. Half of the draws scale the room that stays free, because the rules change near the limit.
+fn draw_tag_len(rng: &mut Rng, max: usize) -> usize {
+    let len = draw_scaled(rng, 1.0, 200.0) as usize;
+    if rng.bool() { len } else { max - len }
+}
+
+/// Draws the time that a handler takes: none, that of some work, or that of a long poll.
+fn draw_handler(rng: &mut Rng) -> Duration {
+    match rng.u8(..5) {
+        0..2 => Duration::ZERO,
+        2 => draw_time(rng, 10.0, 10_000.0),
+        _ => draw_time(rng, 10_000.0, 40_000.0),
+    }
+}
+
+/// Draws one stall of any length, or recurring stalls that get a member suspected but rarely declared dead.
+fn draw_stall(rng: &mut Rng) -> Stall {
+    let (low_ms, high_ms, count) =
+        if rng.u8(..3) == 0 { (500.0, 15_000.0, 1) } else { (2_000.0, 4_000.0, 3) };
+    Stall {
+        duration: draw_time(rng, low_ms, high_ms),
+        count,
+        gap: draw_time(rng, 2_000.0, 10_000.0),
+    }
+}
+
+fn draw_kinds(rng: &mut Rng) -> Vec<Kind> {
+    let count = rng.usize(2..=4).min(3);
+    let draw = |_| match rng.u8(..12) {
+        0..2 => Kind::Broadcasts,
+        2..4 => Kind::Messages,
+        4 if HAS_BULK_AND_QUERIES => Kind::Queries,
+        4..6 => Kind::Requests,
+        6..9 => Kind::Writes,
+        9 => Kind::FifoGroup,
+        _ => Kind::TotalGroup,
+    };
+    let mut kinds: Vec<_> = (0..4).map(draw).collect();
+    // Different kinds show more of each other than equal ones.
+    kinds.dedup();
+    kinds.resize(count, Kind::Broadcasts);
+    kinds
+}
+
+fn draw_hosts(rng: &mut Rng, tag_len_max: usize) -> Vec<Host> {
+    let count = 1 + draw_scaled(rng, 1.0, HOSTS_MAX as f64) as usize;
+    let draw_host = |rng: &mut Rng| Host {
+        delay: draw_time(rng, 0.8, 80.0),
+        loss_percent: if rng.u8(..5) < 2 { draw_scaled(rng, 1.0, 12.0) as u8 } else { 0 },
+        kbit: draw_scaled(rng, 400.0, 100_000.0) as u64,
+        tag_len: draw_tag_len(rng, tag_len_max),
+    };
+    let usual = draw_host(rng);
+    (0..count).map(|_| if rng.u8(..3) == 0 { draw_host(rng) } else { Host { ..usual } }).collect()
+}
+
+impl Plan {
+    pub fn draw(seed: u64) -> Self {
+        let rng = &mut Rng::with_seed(seed);
+        let kinds = draw_kinds(rng);
+        // Each group takes nine bytes of a member's tags.
+        let groups = kinds.iter().filter(|it| matches!(it, Kind::FifoGroup | Kind::TotalGroup));
+        let tag_len_max = 500 - 9 * groups.count();
+        let hosts = draw_hosts(rng, tag_len_max);
+        let mut plan = Self {
+            founders: hosts.len() - usize::from(rng.u8(..5) == 0),
+            hosts,
+            activities: Vec::new(),
+            events: Vec::new(),
+        };
+        // Activities and events disturb each other most at the same member, so one member attracts many of them.
+        let focus = rng.usize(..plan.founders);
+        // In half of the plans, all members do the same, as in a replicated service.
+        let sender = rng.bool().then_some(focus);
+        plan.activities = kinds.iter().map(|&kind| plan.draw_activity(rng, kind, sender)).collect();
+        plan.draw_events(rng, focus, tag_len_max);
+        plan
+    }
+
+    fn draw_activity(&self, rng: &mut Rng, kind: Kind, focus: Option<usize>) -> Activity {
+        let senders = match focus {
+            None => (0..self.founders).collect(),
+            Some(_) if rng.u8(..4) == 0 => vec![rng.usize(..self.founders)],
+            Some(host) => vec![host],
+        };
+        let is_direct = matches!(kind, Kind::Messages | Kind::Requests);
+        let is_request = matches!(kind, Kind::Requests | Kind::Queries);
+        let others: Vec<_> = (0..self.founders).filter(|&it| it != senders[0]).collect();
+        let recipient =
+            if is_direct && focus.is_some() && rng.bool() { rng.choice(others) } else { None };
+        let receivers = if recipient.is_some() { 1 } else { self.hosts.len() - 1 };
+        let copies = (senders.len() * receivers) as f64;
+
+        // Most loads fit the narrowest link, because an overload hides differences.
+        let load = draw_scaled(rng, 0.2, 0.7) * if rng.u8(..6) == 0 { 4.0 } else { 1.0 };
+        let kbit = self.hosts.iter().map(|host| host.kbit).min().unwrap_or_default();
+        let sharers = if is_direct || is_request { receivers } else { 1 }.max(senders.len());
+        // Half of the activities outlast a kill after 10 s. The others are short, and can therefore be intense.
+        let duration = if rng.bool() {
+            draw_time(rng, 20_000.0, DURATION_MAX.as_millis() as f64)
+        } else {
+            draw_time(rng, 1_000.0, 10_000.0)
+        };
+        let seconds = duration.as_secs_f64();
+        let fitting_bytes = load * kbit as f64 * 125.0 * seconds / sharers as f64;
+        // Streams are cheap to simulate, and their shared buffer fills only at 64 MiB.
+        let bytes_max = DELIVERED_BYTES_MAX * if kind == Kind::Messages { 16.0 } else { 1.0 };
+        let bytes = fitting_bytes.min(bytes_max / copies);
+        let len_max = bytes.min(match kind {
+            Kind::Messages => 20e6,
+            Kind::Broadcasts => 3e6,
+            _ => 500e3,
+        });
+        // A third of the payloads fit a datagram, and a third are about as large as possible.
+        let (low, high) =
+            [(100.0, 1_000.0), (8.0, len_max), (len_max / 2.0, len_max)][rng.usize(..3)];
+        let len = draw_scaled(rng, low, high);
+        // Each of these calls has a task of its own, which makes it costly.
+        let deliveries_max = DELIVERIES_MAX / if is_direct || is_request { 8.0 } else { 1.0 };
+        let count_max = (bytes / (len + 100.0)).clamp(1.0, deliveries_max / copies);
+        let count = if rng.bool() { count_max } else { draw_scaled(rng, 1.0, count_max) };
+        let burst = if rng.u8(..3) == 0 { draw_scaled(rng, 1.0, count).floor() } else { 1.0 };
+        let interval = Duration::from_micros((1e6 * seconds * burst / count) as u64);
+        // One burst is still under way when the first event happens.
+        let transfer = duration.mul_f64(load * len * burst / fitting_bytes).min(duration);
+        let earlier_bursts = (0.3 * count / burst) as u32;
+        let lead = interval * earlier_bursts + transfer.mul_f64(0.2 + 0.6 * rng.f64());
+        Activity {
+            kind,
+            senders,
+            recipient,
+            len: len as usize,
+            begins_at: CLIMAX.saturating_sub(lead),
+            duration,
+            interval,
+            burst: burst as usize,
+            handler: if is_request { draw_handler(rng) } else { Duration::ZERO },
+            is_bulk: matches!(kind, Kind::Broadcasts | Kind::Messages)
+                && rng.u8(..4) == 0
+                && HAS_BULK_AND_QUERIES,
+        }
+    }
+
+    fn draw_events(&mut self, rng: &mut Rng, mut focus: usize, tag_len_max: usize) {
+        let mut at = CLIMAX;
+        if self.founders < self.hosts.len() {
+            focus = self.founders;
+            let bad_join = Incident::BadJoin(draw_time(rng, 1_000.0, 10_000.0));
+            let incident = if rng.u8(..3) == 0 { bad_join } else { Incident::Join };
+            self.events.push(Event { at, host: focus, incident });
+        }
+        for _ in self.events.len()..[0, 1, 1, 1, 2, 2][rng.usize(..6)] {
+            if !self.events.is_empty() {
+                at += draw_time(rng, 10.0, 20_000.0);
+            }
+            let host = if rng.bool() { focus } else { rng.usize(..self.hosts.len()) };
+            let restart_after = rng.bool().then(|| draw_time(rng, 100.0, 20_000.0));
+            let incident = match rng.u8(..10) {
+                0 | 8 => Incident::Pause(draw_stall(rng)),
+                1 | 7 => Incident::Outage(draw_stall(rng)),
+                2 => Incident::Tags(draw_tag_len(rng, tag_len_max)),
+                3 => Incident::Crash { restart_after },
+                _ => Incident::Leave { restart_after },
+            };
+            // Whether a stopped member is back by then would depend on the build.
+            if !self.stops(host) {
+                self.events.push(Event { at, host, incident });
+            }
+        }
+    }
+
+    fn stops(&self, host: usize) -> bool {
+        let mut own = self.events.iter().filter(|event| event.host == host);
+        own.any(|event| {
+            matches!(
+                event.incident,
+                Incident::BadJoin(_) | Incident::Crash { .. } | Incident::Leave { .. }
+            )
+        })
+    }
+
+    /// Returns whether a host runs from the beginning to the end, and should therefore receive all that is sent to it.
+    pub fn stays(&self, host: usize) -> bool {
+        host < self.founders && !self.stops(host)
+    }
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { hosts, founders, activities, events } = self;
+        writeln!(f, "{founders} of these hosts run from the beginning.")?;
+        hosts.iter().enumerate().try_for_each(|(index, host)| writeln!(f, "m{index} {host:?}"))?;
+        activities.iter().enumerate().try_for_each(|(index, it)| writeln!(f, "#{index} {it:?}"))?;
+        events.iter().try_for_each(|event| writeln!(f, "{event:?}"))
+    }
+}
