@@ -3,7 +3,7 @@
 use rumormill::{Channel, EventKind, MessageFailure, NodeName};
 use rumormill_tokio::simulation::simulate;
 use rumormill_tokio::{EVENTS_MAX, Events, Receipt};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::*;
 
@@ -80,5 +80,40 @@ fn a_member_that_leaves_right_after_a_burst_delivers_it() {
             receipt.await?;
         }
         Ok(reading.await?)
+    });
+}
+
+#[test]
+fn a_long_message_continues_after_a_pause_of_its_recipient() {
+    simulate(0..4, async |sim| {
+        let [ada, bob, _eve] = start_joined(&sim, HOSTS).await;
+        sim.set_bandwidth("bob", 1_000_000);
+        // The link needs 20 s for this message.
+        let receipt = ada.send(&bob.name(), Channel(1), &vec![1; 2_500_000]).await?;
+        sleep(12 * SECOND).await;
+        sim.pause("bob");
+        sleep(3 * SECOND).await;
+        sim.resume("bob");
+        Ok(timeout(12 * SECOND, receipt).await??)
+    });
+}
+
+#[test]
+fn files_that_fill_the_shared_memory_starve_neither_requests_nor_the_last_recipient() {
+    simulate(0..1, async |sim| {
+        let [ada, others @ ..] = start_joined(&sim, ["ada", "bob", "eve", "joe", "zoe"]).await;
+        let (mut requests, mut events) = (others[3].serve(Channel(2))?, others[3].events());
+        for to in others.iter().map(Cluster::name) {
+            sim.set_bandwidth(&to.to_string(), 40_000_000);
+            let (from, file) = (ada.clone(), vec![1; 20_000_000]);
+            tokio::spawn(async move { while from.send(&to, Channel(1), &file).await.is_ok() {} });
+            sleep(SECOND / 10).await;
+        }
+        tokio::spawn(async move { requests.next().await.unwrap().reply("idle") });
+        assert_eq!(ada.request(&others[3].name(), Channel(2), b"", SECOND).await?, "idle");
+        let file = async {
+            while !matches!(events.next().await.unwrap().fact, EventKind::Message { .. }) {}
+        };
+        Ok(timeout(15 * SECOND, file).await?)
     });
 }

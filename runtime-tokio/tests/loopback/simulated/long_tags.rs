@@ -11,7 +11,7 @@ fn set_long_tags(member: &Cluster) {
     member.set_tags([("notes", "n".repeat(470))]).unwrap();
 }
 
-async fn expect_message(group: &Group, expected: &str) {
+pub(super) async fn expect_message(group: &Group, expected: &str) {
     loop {
         if let Some(GroupEvent::Message { message, .. }) =
             timeout(MINUTE, group.next()).await.unwrap()

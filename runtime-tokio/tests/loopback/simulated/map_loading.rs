@@ -148,3 +148,24 @@ fn a_lone_holder_that_is_in_service_stays_complete_when_it_joins_an_absent_peer(
         Ok(())
     });
 }
+
+#[test]
+fn a_founder_is_complete_again_when_a_newcomer_that_it_cannot_reach_has_gone() {
+    simulate(0..2, async |sim| {
+        let ada = sim.start("ada").await;
+        let map = ada.map("flags").await?;
+        assert!(ada.join(&["10.9.9.9:7946".parse()?]).await.is_err());
+        sleep(MINUTE).await;
+        let bob = sim.start("bob").await;
+        bob.map("flags").await?;
+        sim.spawn("bob", async move { (bob.join_hosts(["ada:7946"]).await, sleep(MINUTE).await) });
+        while ada.members().len() < 2 {
+            sleep(SECOND / 1_000).await;
+        }
+        sim.cut("ada", "bob");
+        sim.wait_until(SECOND, || map.is_incomplete()).await;
+        sim.crash("bob").await;
+        sim.wait_until(MINUTE, || !map.is_incomplete()).await;
+        Ok(())
+    });
+}
