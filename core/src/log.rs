@@ -1,6 +1,6 @@
 //! Debug logging of the protocol: changes of membership and of broadcast trees, with their reasons, and each datagram.
 //!
-//! The feature `tracing` enables logging. Without that feature, the macros `debug!` and `trace!` expand to nothing, and
+//! The feature `tracing` enables logging. Without that feature, the macros of this module expand to nothing, and
 //! their arguments are not evaluated.
 
 #[cfg(feature = "tracing")]
@@ -23,7 +23,16 @@ macro_rules! trace {
     ($($line:tt)+) => {};
 }
 
-pub(crate) use {debug, trace};
+/// Logs a verdict on a member at debug level, with the name that the member table has for that member.
+macro_rules! verdict {
+    ($table:expr, $member:expr, $($line:tt)+) => {{
+        // Some callers have these arguments only for the log.
+        let _ = (&$table, &$member);
+        $crate::log::debug!(member = $table.name_of($member).map(::tracing::field::display), $($line)+);
+    }};
+}
+
+pub(crate) use {debug, trace, verdict};
 
 use core::net::SocketAddr;
 
