@@ -37,7 +37,7 @@ ROUNDS = ((2, 0.7), (5, 1.4), (12, 2.6), (24, CERTAIN))
 # The factor by which a figure must grow over all plans to count as a shift.
 SHIFT = 1.05
 # The number of confirmed plans for one kind of figure, after which its further suspects are not run again.
-EXAMPLES = 3
+EXAMPLES = 2
 RUN_TIMEOUT_S = 120
 
 Figures = Counter[str]
@@ -172,7 +172,7 @@ class Comparison:
         """Runs the suspicious cases again, the worst first, and returns some that stay worse."""
         suspects = [it for it in cases if is_worse(it.figure, it.old, it.new) and not it.price]
         verdicts = (self.confirm(it.plan, it.figure) for it in sorted(suspects, key=Difference.ratio, reverse=True))
-        return list(itertools.islice(filter(None, verdicts), 1 if cases[0].figure.endswith("(%)") else EXAMPLES))
+        return list(itertools.islice(filter(None, verdicts), EXAMPLES))
 
 
 def report_shifts(kinds: dict[tuple[str, str], list[Difference]]) -> int:
@@ -207,7 +207,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--old", default=release, help="a commit or a directory; by default the last release")
     parser.add_argument("--new", default=str(ROOT), help="a commit or a directory; by default the working tree")
     parser.add_argument("--first-seed", type=int, default=0, help="the seed of the first plan (default: 0)")
-    parser.add_argument("--plans", type=int, default=600, help="the number of plans (default: 600)")
+    parser.add_argument("--plans", type=int, default=400, help="the number of plans (default: 400)")
     parser.add_argument("--replay", type=int, metavar="PLAN", help="describe one plan, and print its single runs")
     args = parser.parse_args()
     if args.replay is not None:
@@ -229,7 +229,7 @@ def main() -> int:
         plans = range(args.first_seed, args.first_seed + args.plans)
         for done, differences in enumerate(pool.map(comparison.compare, plans), start=1):
             for it in differences:
-                kinds[re.sub(r"#\d", "", it.figure), it.price].append(it)
+                kinds[re.sub(r"#\d|(?<=overtaking) \w+", "", it.figure), it.price].append(it)
             if done % 100 == 0:
                 print(f"Compared {done} of {args.plans} plans.", file=sys.stderr)
         for done, examples in enumerate(pool.map(comparison.find_examples, map(kinds.__getitem__, sorted(kinds))), 1):

@@ -89,13 +89,13 @@ impl Journal {
         let (mut delays, mut lost, mut failed) = (Vec::new(), 0, 0);
         for call in self.calls.iter().filter(|call| call.source.activity == activity) {
             let Source { sender, recipient, .. } = call.source;
-            if call.outcome == Outcome::Unsent && !plan.stays(sender) {
-                continue;
-            }
             failed += u64::from(call.outcome == Outcome::Failed);
             let is_receiver = |host| recipient.map_or(host != sender, |only| host == only);
             for host in (0..plan.founders).filter(|&host| is_receiver(host) && plan.stays(host)) {
-                delays.push(call.arrivals[host].map_or(NEVER, |at| at - call.due_at));
+                // A build that lets a stopping member make more of its calls must not look slower for that.
+                if plan.stays(sender) {
+                    delays.push(call.arrivals[host].map_or(NEVER, |at| at - call.due_at));
+                }
                 lost +=
                     u64::from(call.arrivals[host].is_none() && call.outcome == Outcome::Accepted);
             }

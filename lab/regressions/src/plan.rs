@@ -215,6 +215,7 @@ impl Plan {
         let len_max = bytes.min(match kind {
             Kind::Messages => 20e6,
             Kind::Broadcasts => 3e6,
+            Kind::FifoGroup | Kind::TotalGroup => 150e3,
             _ => 500e3,
         });
         // A third of the payloads fit a datagram, and a third are about as large as possible.
