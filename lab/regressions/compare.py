@@ -5,6 +5,7 @@ Exits with 1 if something is worse that accepted.toml does not name, and with 2 
 """
 
 import argparse
+import fcntl
 import functools
 import hashlib
 import itertools
@@ -132,6 +133,8 @@ class Comparison:
         self.prices: dict[str, dict[str, str]] = tomllib.loads((HERE / "accepted.toml").read_text())
         # The plans in which the new build has panicked or hung. One such run is enough for an alarm.
         self.broken: set[int] = set()
+        # The plans in which the old build has done so. They cannot be compared.
+        self.skipped: set[int] = set()
 
     def describe(self, plan: int) -> str:
         return call(self.new, str(plan)).decode()
@@ -146,6 +149,8 @@ class Comparison:
         old, new = (measure(program, plan, 100 * plan + repetition) for program in (self.old, self.new))
         if not new:
             self.broken.add(plan)
+        if not old:
+            self.skipped.add(plan)
         return (old, new) if old and new else (Counter(), Counter())
 
     def sample(self, plan: int, figure: str, count: int) -> tuple[list[int], list[int]]:
@@ -219,10 +224,14 @@ def parse_arguments() -> argparse.Namespace:
 
 def main() -> int:
     args = parse_arguments()
-    old, new = export(args.old), export(args.new)
-    has_queries = all((tree / "runtime-tokio/src/query.rs").exists() for tree in (old, new))
-    flags = [] if has_queries else ["--no-default-features"]
-    comparison = Comparison(build(old, "old", flags), build(new, "new", flags))
+    WORK.mkdir(parents=True, exist_ok=True)
+    with (WORK / "lock").open("w") as lock:
+        # Two comparisons at once would otherwise take each other's programs.
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        old, new = export(args.old), export(args.new)
+        has_queries = all((tree / "runtime-tokio/src/query.rs").exists() for tree in (old, new))
+        flags = [] if has_queries else ["--no-default-features"]
+        comparison = Comparison(build(old, "old", flags), build(new, "new", flags))
     kinds: dict[tuple[str, str], list[Difference]] = defaultdict(list)
     confirmed = []
     with ThreadPoolExecutor(os.cpu_count()) as pool:
@@ -241,11 +250,16 @@ def main() -> int:
         alarms += report_shifts(kinds)
     else:
         print(comparison.describe(args.replay))
-        for it in itertools.chain(*kinds.values()):
-            print("{}\n    old: {}\n    new: {}".format(it.figure, *comparison.sample(it.plan, it.figure, 8)))
+        runs = [comparison.run_both(args.replay, repetition) for repetition in range(8)]
+        for figure in sorted({figure for before, after in runs for figure in before | after}):
+            print(f"{figure}\n    old: {[it[figure] for it, _ in runs]}\n    new: {[it[figure] for _, it in runs]}")
     report_plans(confirmed)
     if comparison.broken:
         print("\nThe new build has panicked or hung in the plans", *sorted(comparison.broken))
+    if comparison.skipped:
+        print("\nThe old build has panicked or hung in the plans", *sorted(comparison.skipped))
+        if len(comparison.skipped) > args.plans / 20:
+            return 2
     print(f"\nAlarms: {alarms}. Add --replay PLAN to see a plan." if alarms else "\nNothing got worse.")
     return 1 if alarms else 0
 

@@ -7,14 +7,8 @@ use rumormill::{Instant, NodeName, TrafficClass};
 
 use crate::waitlist::{Ticket, Waitlist};
 
-/// The waitlist that a call joins. Calls wait only behind others with the same destination.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Destination {
-    pub(crate) member: NodeName,
-    pub(crate) class: TrafficClass,
-    /// Requests wait apart from messages. A large message may lack room although its recipient's queue is empty.
-    pub(crate) is_request: bool,
-}
+/// A recipient, and a class of messages. Calls wait only behind others with the same destination.
+type Destination = (NodeName, TrafficClass);
 
 /// The calls that wait for room in the node's queues of reliable messages.
 #[derive(Debug, Default)]
@@ -31,6 +25,8 @@ struct WaitingCalls {
     rank: u64,
     /// Number of calls with a ticket. The waitlist may have forgotten some of them, and must not issue their tickets again.
     count: usize,
+    /// Number of those calls that are requests.
+    requests: usize,
 }
 
 impl Senders {
@@ -39,11 +35,16 @@ impl Senders {
         self.waiting.get(destination).is_none_or(|calls| calls.waitlist.is_first(ticket))
     }
 
+    pub(crate) fn has_requests(&self, destination: &Destination) -> bool {
+        self.waiting.get(destination).is_some_and(|calls| calls.requests > 0)
+    }
+
     /// Lets a call wait, and returns its ticket. The call must [`remove`](Self::remove) that ticket when it ends.
     pub(crate) fn insert(
         &mut self,
         destination: Destination,
         ticket: Option<Ticket>,
+        is_request: bool,
         waker: &Waker,
     ) -> Ticket {
         let calls = self.waiting.entry(destination).or_insert_with(|| {
@@ -51,11 +52,18 @@ impl Senders {
             WaitingCalls { rank: self.last_rank, ..WaitingCalls::default() }
         });
         calls.count += usize::from(ticket.is_none());
+        calls.requests += usize::from(ticket.is_none() && is_request);
         calls.waitlist.insert(ticket, waker)
     }
 
     /// Removes a call, and lets the next call for its destination try.
-    pub(crate) fn remove(&mut self, now: Instant, destination: &Destination, ticket: Ticket) {
+    pub(crate) fn remove(
+        &mut self,
+        now: Instant,
+        destination: &Destination,
+        ticket: Ticket,
+        is_request: bool,
+    ) {
         let Some(calls) = self.waiting.get_mut(destination) else { return };
         if calls.waitlist.is_first(Some(ticket)) {
             self.last_rank += 1;
@@ -64,6 +72,7 @@ impl Senders {
         calls.waitlist.remove(ticket);
         calls.waitlist.offer_turn(now);
         calls.count -= 1;
+        calls.requests -= usize::from(is_request);
         if calls.count == 0 {
             self.waiting.remove(destination);
         }

@@ -26,6 +26,9 @@ const ANNOUNCEMENT_MAX: Duration = Duration::from_secs(5);
 /// Time without progress after which a drain gives up, unless two gossip intervals are longer.
 const STALL_MAX: Duration = Duration::from_secs(5);
 
+/// Time without progress after which a drain stops waiting for exempt broadcasts. A slow member reports at least this often.
+const EXEMPT_STALL_MAX: Duration = Duration::from_secs(2);
+
 /// Interval at which a drain looks at its progress. Each look scans the queues, which is too slow for every poll.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -219,6 +222,11 @@ impl Node {
         }
         let messages_progress_at = direct.progress_below(cx, drain.messages_end);
         drain.progress_at = drain.progress_at.max(messages_progress_at.unwrap_or_default());
+        if cx.now > drain.progress_at + EXEMPT_STALL_MAX && !cx.awaited_in_drain.is_empty() {
+            cx.awaited_in_drain.clear();
+            // The broadcasts that thereby stop being pending are no progress.
+            drain.broadcasts = broadcast.drain_status(cx, membership);
+        }
         let stall_max = STALL_MAX.max(cx.params.gossip_interval.unwrap_or_default() * 2);
         let gives_up_at = drain.ends_by.min(drain.progress_at + stall_max);
         let has_work = broadcasts.pending > 0 || messages_progress_at.is_some();

@@ -117,3 +117,20 @@ fn files_that_fill_the_shared_memory_starve_neither_requests_nor_the_last_recipi
         Ok(timeout(15 * SECOND, file).await?)
     });
 }
+
+#[test]
+fn a_long_message_does_not_time_out_while_tcp_backs_off_after_an_outage() {
+    simulate(0..4, async |sim| {
+        let [ada, bob, _eve] = start_joined(&sim, HOSTS).await;
+        sim.set_bandwidth("bob", 1_000_000);
+        let receipt = ada.send(&bob.name(), Channel(1), &vec![1; 1_000_000]).await?;
+        sleep(4 * SECOND).await;
+        sim.partition(&["bob"]);
+        sleep(SECOND * 9 / 2).await;
+        sim.heal();
+        sim.set_bandwidth("bob", 1_000_000);
+        // An outage of this length can also get the recipient declared dead.
+        assert!(matches!(receipt.await, Ok(()) | Err(MessageFailure::RecipientFailed)));
+        Ok(())
+    });
+}

@@ -169,3 +169,22 @@ fn a_founder_is_complete_again_when_a_newcomer_that_it_cannot_reach_has_gone() {
         Ok(())
     });
 }
+
+#[test]
+fn a_newcomer_that_has_waited_long_for_its_seed_does_not_take_itself_for_the_founder() {
+    simulate(0..2, async |sim| {
+        let (ada, bob) = (sim.start("ada").await, sim.start("bob").await);
+        ada.map("flags").await?.set("key", "value")?;
+        sim.partition(&["bob"]);
+        let map = bob.map("flags").await?;
+        assert!(bob.join_hosts(["ada:7946"]).await.is_err());
+        sim.wait_until(MINUTE, || !map.is_incomplete()).await;
+        sim.heal();
+        sim.block_udp("bob");
+        sim.wait_until(MINUTE, || bob.members().len() == 2).await;
+        sim.partition(&["bob"]);
+        sleep(MINUTE).await;
+        assert!(map.is_incomplete());
+        Ok(())
+    });
+}
