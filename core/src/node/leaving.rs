@@ -177,12 +177,14 @@ impl Node {
     }
 
     /// Like [`exempt_from_drain`](Self::exempt_from_drain), but the drain still waits for the channel's relayed broadcasts
-    /// while they advance. The members would otherwise report them as missed, since a gap does not show its channel.
+    /// while they advance, but not beyond `until`. The members would otherwise report them as missed,
+    /// since a gap does not show its channel.
     #[doc(hidden)]
-    pub fn exempt_from_losses(&mut self, channel: Channel) {
+    pub fn exempt_from_losses(&mut self, channel: Channel, until: Instant) {
         if self.cx.drains(channel) {
             self.exempt_from_drain(channel);
             self.cx.awaited_in_drain.push(channel);
+            self.cx.awaited_until = until;
         }
     }
 
@@ -222,7 +224,9 @@ impl Node {
         }
         let messages_progress_at = direct.progress_below(cx, drain.messages_end);
         drain.progress_at = drain.progress_at.max(messages_progress_at.unwrap_or_default());
-        if cx.now > drain.progress_at + EXEMPT_STALL_MAX && !cx.awaited_in_drain.is_empty() {
+        if cx.now > cx.awaited_until.min(drain.progress_at + EXEMPT_STALL_MAX)
+            && !cx.awaited_in_drain.is_empty()
+        {
             cx.awaited_in_drain.clear();
             // The broadcasts that thereby stop being pending are no progress.
             drain.broadcasts = broadcast.drain_status(cx, membership);
