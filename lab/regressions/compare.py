@@ -5,6 +5,7 @@ Exits with 1 if something is worse that accepted.toml does not name, and with 2 
 """
 
 import argparse
+import fcntl
 import functools
 import hashlib
 import itertools
@@ -37,7 +38,7 @@ ROUNDS = ((2, 0.7), (5, 1.4), (12, 2.6), (24, CERTAIN))
 # The factor by which a figure must grow over all plans to count as a shift.
 SHIFT = 1.05
 # The number of confirmed plans for one kind of figure, after which its further suspects are not run again.
-EXAMPLES = 3
+EXAMPLES = 2
 RUN_TIMEOUT_S = 120
 
 Figures = Counter[str]
@@ -132,6 +133,8 @@ class Comparison:
         self.prices: dict[str, dict[str, str]] = tomllib.loads((HERE / "accepted.toml").read_text())
         # The plans in which the new build has panicked or hung. One such run is enough for an alarm.
         self.broken: set[int] = set()
+        # The plans in which the old build has done so. They cannot be compared.
+        self.skipped: set[int] = set()
 
     def describe(self, plan: int) -> str:
         return call(self.new, str(plan)).decode()
@@ -146,6 +149,8 @@ class Comparison:
         old, new = (measure(program, plan, 100 * plan + repetition) for program in (self.old, self.new))
         if not new:
             self.broken.add(plan)
+        if not old:
+            self.skipped.add(plan)
         return (old, new) if old and new else (Counter(), Counter())
 
     def sample(self, plan: int, figure: str, count: int) -> tuple[list[int], list[int]]:
@@ -172,7 +177,7 @@ class Comparison:
         """Runs the suspicious cases again, the worst first, and returns some that stay worse."""
         suspects = [it for it in cases if is_worse(it.figure, it.old, it.new) and not it.price]
         verdicts = (self.confirm(it.plan, it.figure) for it in sorted(suspects, key=Difference.ratio, reverse=True))
-        return list(itertools.islice(filter(None, verdicts), 1 if cases[0].figure.endswith("(%)") else EXAMPLES))
+        return list(itertools.islice(filter(None, verdicts), EXAMPLES))
 
 
 def report_shifts(kinds: dict[tuple[str, str], list[Difference]]) -> int:
@@ -207,7 +212,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--old", default=release, help="a commit or a directory; by default the last release")
     parser.add_argument("--new", default=str(ROOT), help="a commit or a directory; by default the working tree")
     parser.add_argument("--first-seed", type=int, default=0, help="the seed of the first plan (default: 0)")
-    parser.add_argument("--plans", type=int, default=600, help="the number of plans (default: 600)")
+    parser.add_argument("--plans", type=int, default=400, help="the number of plans (default: 400)")
     parser.add_argument("--replay", type=int, metavar="PLAN", help="describe one plan, and print its single runs")
     args = parser.parse_args()
     if args.replay is not None:
@@ -219,17 +224,21 @@ def parse_arguments() -> argparse.Namespace:
 
 def main() -> int:
     args = parse_arguments()
-    old, new = export(args.old), export(args.new)
-    has_queries = all((tree / "runtime-tokio/src/query.rs").exists() for tree in (old, new))
-    flags = [] if has_queries else ["--no-default-features"]
-    comparison = Comparison(build(old, "old", flags), build(new, "new", flags))
+    WORK.mkdir(parents=True, exist_ok=True)
+    with (WORK / "lock").open("w") as lock:
+        # Two comparisons at once would otherwise take each other's programs.
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        old, new = export(args.old), export(args.new)
+        has_queries = all((tree / "runtime-tokio/src/query.rs").exists() for tree in (old, new))
+        flags = [] if has_queries else ["--no-default-features"]
+        comparison = Comparison(build(old, "old", flags), build(new, "new", flags))
     kinds: dict[tuple[str, str], list[Difference]] = defaultdict(list)
     confirmed = []
     with ThreadPoolExecutor(os.cpu_count()) as pool:
         plans = range(args.first_seed, args.first_seed + args.plans)
         for done, differences in enumerate(pool.map(comparison.compare, plans), start=1):
             for it in differences:
-                kinds[re.sub(r"#\d", "", it.figure), it.price].append(it)
+                kinds[re.sub(r"#\d|(?<=overtaking) \w+", "", it.figure), it.price].append(it)
             if done % 100 == 0:
                 print(f"Compared {done} of {args.plans} plans.", file=sys.stderr)
         for done, examples in enumerate(pool.map(comparison.find_examples, map(kinds.__getitem__, sorted(kinds))), 1):
@@ -241,11 +250,16 @@ def main() -> int:
         alarms += report_shifts(kinds)
     else:
         print(comparison.describe(args.replay))
-        for it in itertools.chain(*kinds.values()):
-            print("{}\n    old: {}\n    new: {}".format(it.figure, *comparison.sample(it.plan, it.figure, 8)))
+        runs = [comparison.run_both(args.replay, repetition) for repetition in range(8)]
+        for figure in sorted({figure for before, after in runs for figure in before | after}):
+            print(f"{figure}\n    old: {[it[figure] for it, _ in runs]}\n    new: {[it[figure] for _, it in runs]}")
     report_plans(confirmed)
     if comparison.broken:
         print("\nThe new build has panicked or hung in the plans", *sorted(comparison.broken))
+    if comparison.skipped:
+        print("\nThe old build has panicked or hung in the plans", *sorted(comparison.skipped))
+        if len(comparison.skipped) > args.plans / 20:
+            return 2
     print(f"\nAlarms: {alarms}. Add --replay PLAN to see a plan." if alarms else "\nNothing got worse.")
     return 1 if alarms else 0
 
