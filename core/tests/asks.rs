@@ -333,6 +333,19 @@ fn lists_that_wait_are_limited_per_address() {
 }
 
 #[test]
+fn lists_that_wait_are_limited_in_total() {
+    let mut cluster = Cluster::new(1, &still(asks_merges()));
+    let request = crate::util::exchange(&[], true);
+    for index in 1..=18 {
+        let stream = cluster.act(0, |node, now| node.handle_accept(now, addr(index))).unwrap();
+        let input = rumormill::StreamInput::Bytes(&request);
+        cluster.act(0, |node, now| node.handle_stream(now, stream, input)).unwrap();
+    }
+    assert_eq!(asked_merges(&mut cluster, 0).len(), 16);
+    assert_eq!(cluster.node(0).stats().asks_dropped, 2);
+}
+
+#[test]
 fn exchanges_between_members_ask_nobody() {
     let config = Config { push_pull_interval: Some(SECOND), ..Config::lan() };
     let mut cluster = Cluster::joined(2, &config);

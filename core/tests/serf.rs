@@ -218,6 +218,21 @@ fn an_operator_of_agents_changes_the_keys_through_the_application() {
 }
 
 #[test]
+fn a_fifth_waiting_key_change_is_refused() {
+    let mut cluster = Cluster::joined(2, &keyed());
+    for id in 1..=5 {
+        let query = query(Asked { id, ..INSTALL }, 0);
+        cluster
+            .act(0, |node, now| node.broadcast(now, Channel::BARE, &query))
+            .expect("it is short");
+    }
+    cluster.run_for(SECOND);
+    assert_eq!(wanted(&mut cluster).len(), 4);
+    let [refused] = &answers(&mut cluster)[..] else { panic!("answered once") };
+    assert!(holds(refused, b"too many changes"), "{refused:?}");
+}
+
+#[test]
 fn a_query_that_overtakes_its_agents_join_is_answered_only_when_repeated() {
     let confirm_change = |cluster: &mut Cluster| {
         let [(install, _)] = wanted(cluster)[..] else { panic!("asked once") };

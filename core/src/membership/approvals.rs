@@ -353,3 +353,36 @@ fn remote_members(list: &PushPull<'_>, port_or_own: impl Fn(u16) -> u16) -> Vec<
     };
     list.nodes().filter_map(member).take(ASK_MEMBERS_MAX).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::sample_parts;
+
+    #[test]
+    fn the_oldest_refusal_is_evicted_at_the_limit() {
+        let mut approvals = Approvals::new([7; 32]);
+        for fingerprint in 0..=4_096 {
+            approvals.remember_refusal(fingerprint, Instant::ZERO);
+        }
+        assert!((0..=4_096).filter(|&it| approvals.is_refused(it, Instant::ZERO)).eq(1..=4_096));
+        approvals.check(0);
+    }
+
+    #[test]
+    fn a_takeover_beyond_the_limit_is_dropped() {
+        let (mut cx, Membership { table, mut approvals, .. }) = sample_parts(70);
+        for (index, (_, record)) in table.iter().enumerate() {
+            let claim = Claim {
+                name: record.name.as_bytes(),
+                addr: record.addr,
+                incarnation: record.incarnation,
+                meta: b"",
+                versions: record.versions,
+            };
+            approvals.hold_takeover(&mut cx, &claim, Instant::ZERO);
+            assert_eq!(approvals.takeovers.contains_key(claim.name), index < 64);
+        }
+        assert_eq!(approvals.delayed_claims().len(), 64);
+    }
+}

@@ -283,3 +283,18 @@ impl Serf {
         sent
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_latest_key_changes_are_remembered() {
+        let asker = SocketAddr::from(([10, 0, 0, 1], 1));
+        let query = |id| PendingQuery { ltime: 1, id, asker, copies: 0, until: Instant::ZERO };
+        let mut queries = Queries::default();
+        assert!((0..=64).all(|id| queries.is_new(&query(id))));
+        assert!((1..=64).all(|id| !queries.is_new(&query(id))));
+        assert!(queries.is_new(&query(0)), "the oldest change is forgotten");
+    }
+}

@@ -388,4 +388,16 @@ mod tests {
         assert!((1..=4).all(|port| serve(port) == Admission::Admitted));
         assert_eq!(serve(5), Admission::Full);
     }
+
+    #[test]
+    fn the_oldest_unwanted_id_is_evicted_at_the_limit() {
+        let mut overlay = overlay();
+        let (link, _) = Links::new(&[addr(1).unwrap()]).iter().next().unwrap();
+        for id in 0..=256 {
+            overlay.note_unwanted(ShortId(id), link);
+        }
+        assert!(
+            (0..=256).filter(|&id| overlay.take_unwanted(ShortId(id)).contains(link)).eq(1..=256)
+        );
+    }
 }

@@ -356,4 +356,15 @@ mod tests {
     }
 
     const PINNED: [u8; 3] = [20, 48, 46];
+
+    #[test]
+    fn the_oldest_back_off_ends_early_at_the_limit() {
+        let (statics, ids) = links(5);
+        let mut trees = Trees::default();
+        let prunes = || (0..TREES).flat_map(|tree| ids.iter().map(move |&id| (tree, id))).take(257);
+        assert!(prunes().all(|(tree, link)| trees.prune(Instant::ZERO, tree, link, statics)));
+        let kept =
+            prunes().filter(|&(tree, link)| trees.was_pruned(Instant::ZERO, tree, link, BACK_OFF));
+        assert!(kept.eq(prunes().skip(1)));
+    }
 }
