@@ -125,6 +125,22 @@ fn garbage_opens_with_no_key_and_keys_are_few() {
     assert_eq!(world.node(0).stats().undecryptable, 2);
 }
 
+#[test]
+fn a_flood_under_another_key_is_counted_and_gets_no_answer() {
+    let mut keyring = Keyring::new();
+    keyring.install(Key::new(&[2; 16]).unwrap()).unwrap();
+    let mut strangers = Cluster::joined(2, &Config { keyring, ..Config::lan() });
+    strangers.run_for(std::time::Duration::from_secs(5));
+    let mut world = sealed_world();
+    for sent in strangers.sent.iter().cycle().take(1_000) {
+        let result = world.act(0, |node, now| node.handle_packet(now, addr(1), &sent.bytes));
+        assert_eq!(result, Err(PacketError::Sealed(SealError::NoKey)));
+    }
+    assert_eq!(world.node(0).stats().undecryptable, 1_000);
+    assert_eq!(world.node(0).members().count(), 1);
+    assert!(world.sent.is_empty());
+}
+
 /// Version 0 with bad padding and a valid tag. It ends a Go process.
 #[test]
 fn bad_padding_behind_a_valid_tag_is_dropped() {

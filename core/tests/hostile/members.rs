@@ -194,6 +194,43 @@ fn packets_of_the_past_change_nothing() {
     assert!(cluster.facts(0).is_empty());
 }
 
+#[test]
+fn ten_minutes_of_replayed_packets_do_not_roll_back_a_restarted_node() {
+    let mut cluster = Cluster::joined(3, &Config::lan());
+    for minute in 0..10 {
+        cluster.act(1, |node, now| node.set_meta(now, &[minute])).unwrap();
+        cluster.run_for(60 * SECOND);
+    }
+    let past: Vec<_> = cluster.sent.drain(..).filter(|sent| sent.to == addr(0)).collect();
+    assert!(past.len() > 600, "{} datagrams", past.len());
+    cluster.crash(0);
+    cluster.start(0, Config::lan());
+    cluster.act(0, |node, now| node.join(now, &[addr(1)]));
+    cluster.run_for(5 * SECOND);
+    let view = |cluster: &Cluster| -> Vec<_> {
+        let members = cluster.node(0).members();
+        members.map(|m| (m.name.clone(), m.state, m.incarnation, m.meta.to_vec())).collect()
+    };
+    let before = view(&cluster);
+    assert_eq!(before.len(), 3);
+    for sent in &past {
+        cluster.hear(0, sent.from, &sent.bytes);
+        assert_eq!(view(&cluster), before);
+    }
+}
+
+/// The names exceed the limit sixteenfold, as a million names exceed the default limit.
+#[test]
+fn a_flood_of_invented_names_fills_the_table_and_evicts_nobody() {
+    assert_eq!(Config::lan().members_max, 65_536);
+    let mut world = Cluster::new(1, &Config { members_max: 64, ..still(Config::lan()) });
+    for index in 1..1_024 {
+        world.hear(0, index, &alive(index, |_| ()));
+    }
+    assert!((0..1_024).filter(|&index| world.state(0, index).is_some()).eq(0..64));
+    assert_eq!(world.node(0).stats().members_refused, 1_024 - 64);
+}
+
 /// The same statements in a push/pull: what a datagram may not say, a list may not either.
 #[test]
 fn a_list_is_held_to_the_same_rules() {

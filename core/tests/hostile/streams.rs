@@ -61,6 +61,21 @@ fn streams_are_limited_in_all_and_per_address_and_end_in_time() {
     assert!(accept(&mut world, 1, 100).is_some());
 }
 
+#[test]
+fn ten_thousand_silent_connections_never_exceed_the_limit() {
+    let mut world = world();
+    let mut taken = 0;
+    for ip in 1..=250 {
+        let peers = (1..=40).map(|port| SocketAddr::from(([10, 9, 9, ip], port)));
+        taken += world
+            .act(0, |node, now| peers.filter_map(|from| node.handle_accept(now, from)).count());
+        assert!(taken - world.closed.len() <= 112);
+    }
+    assert_eq!(taken - world.closed.len(), 112);
+    world.run_for(Config::lan().stream_timeout);
+    assert_eq!(world.closed.len(), taken);
+}
+
 /// Label errors.
 #[test]
 fn label_errors_close_the_stream_without_a_word() {
