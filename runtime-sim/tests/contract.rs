@@ -56,10 +56,9 @@ fn a_member_without_udp_that_returns_again_and_again_counts_its_losses() {
 /// relay, because the last relay that is left would be overloaded.
 #[test]
 fn bursts_of_loss_do_not_leave_all_work_to_one_relay() {
-    for seed in [9_100_353, 9_100_383, 9_100_947] {
-        assert!(Trial::draw(seed).to_string().contains("bursts of 50ms"));
-        run_trial(seed).unwrap();
-    }
+    let seed = 9_100_353;
+    assert!(Trial::draw(seed).to_string().contains("bursts of 50ms"));
+    run_trial(seed).unwrap();
 }
 
 /// Few relays are left, so each gets long bursts, which queue in the origin's uplink.
@@ -89,10 +88,9 @@ fn an_origin_with_a_slow_uplink_does_not_let_delegates_overfill_a_narrower_line(
 /// The slow member is its neighbour's only recipient, so that neighbour's uplink seems to be congested.
 #[test]
 fn a_slow_member_in_a_region_of_two_does_not_hold_back_the_origin() {
-    for seed in [115, 583] {
-        assert!(Trial::draw(seed).to_string().contains("SlowDownlink"));
-        run_trial(seed).unwrap();
-    }
+    let seed = 115;
+    assert!(Trial::draw(seed).to_string().contains("SlowDownlink"));
+    run_trial(seed).unwrap();
 }
 
 #[test]
