@@ -114,18 +114,24 @@ fn a_narrow_line_to_several_sites_is_not_taken_for_a_slow_uplink() {
     run_sites(seed).unwrap();
 }
 
+/// One probe between neighbours fails, and crosses no line. After the detour, the ping over TCP needs 600 ms and an indirect
+/// ping 580 ms, but the timings for a LAN leave them only 500 ms.
 #[test]
-#[ignore = "a known limit: the payload overfills the line, and members are suspected"]
-fn a_large_payload_on_a_very_narrow_line_gets_nobody_suspected() {
+#[ignore = "round trips of 300 ms need the timings of `wan`"]
+fn a_lost_probe_after_a_long_detour_gets_nobody_suspected() {
     run_sites(2153).unwrap();
 }
 
+/// The first bursts overflow the lines' buffers. After the detour, two flights to and from the rerouted member also time out
+/// before their acks can arrive, and are sent again.
 #[test]
 #[ignore = "a known limit: the lines carry 151 % of the needed bytes"]
 fn small_sites_get_one_copy_after_a_route_has_become_longer() {
     run_sites(990_022).unwrap();
 }
 
+/// The probe over TCP takes too long at this distance. The member is declared dead again and again, and an origin sends its
+/// heartbeat over TCP only to a member that it has listed for 5 s.
 #[test]
 #[ignore = "a known limit: the member reports 1 of its 15 losses"]
 fn a_distant_member_whose_udp_is_blocked_reports_all_its_losses() {
