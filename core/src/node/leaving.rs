@@ -176,13 +176,11 @@ impl Node {
         }
     }
 
-    /// Like [`exempt_from_drain`](Self::exempt_from_drain), but the drain still waits for the channel's relayed broadcasts
-    /// while they advance, but not beyond `until`. The members would otherwise report them as missed,
-    /// since a gap does not show its channel.
+    /// Makes the drain wait for the relayed broadcasts of an [exempt](Self::exempt_from_drain) channel while they advance, but
+    /// not beyond `until`. The members would otherwise report them as missed, since a gap does not show its channel.
     #[doc(hidden)]
-    pub fn exempt_from_losses(&mut self, channel: Channel, until: Instant) {
-        if self.cx.drains(channel) {
-            self.exempt_from_drain(channel);
+    pub fn await_in_drain(&mut self, channel: Channel, until: Instant) {
+        if !self.is_leaving() && !self.cx.awaited_in_drain.contains(&channel) {
             self.cx.awaited_in_drain.push(channel);
             self.cx.awaited_until = until;
         }
