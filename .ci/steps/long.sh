@@ -13,7 +13,7 @@ step_whole_test() {
 # No drawn program fares worse with this library than with that of the latest release.
 step_regressions() {
     needs history
-    lab/regressions/compare.py
+    lab/regressions/regressions.py
 }
 
 # The quick tests pass without the features that the rest of the workspace turns on.

@@ -1,4 +1,4 @@
-//! Runs one drawn program in virtual time, and prints what that program has seen. `compare.py` builds this source against two
+//! Runs one drawn program in virtual time, and prints what that program has seen. `regressions.py` builds this source against two
 //! commits, so the source may use only the public API that both commits have.
 //!
 //! | file | job |

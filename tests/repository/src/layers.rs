@@ -141,7 +141,8 @@ fn only_tests_turn_on_the_paused_clock_of_tokio() {
     let simulation = &find_package("rumormill-tokio")["features"];
     assert_eq!(simulation["simulation"][0], "tokio/test-util");
     assert!(simulation["default"].is_null(), "check that no default feature needs the simulation");
-    for package in PACKAGES.iter() {
+    // The comparison of two commits is itself a test. It has its own workspace, so its features reach no other build.
+    for package in PACKAGES.iter().filter(|it| it["name"] != "rumormill-regressions") {
         let features = dependencies(package).flat_map(|it| it["features"].as_array().unwrap());
         let is_paused = features.map(text).any(|name| ["simulation", "test-util"].contains(&name));
         assert!(!is_paused, "{} turns on the paused clock outside of its tests", package["name"]);
