@@ -67,6 +67,7 @@ NOT_RUN = [
     ("docs/benchmarks.md", r"^lab/benchmarks/run.py(?! --list$)", "a benchmark: minutes of an idle machine, or a build of its own"),
     ("docs/hacking.md", r"^\.ci/run", "runs this script"),
     ("docs/hacking.md", r"^\./(coverage|choose).sh", "needs the finds of a long fuzzing run"),
+    ("docs/hacking.md", r"^lab/regressions/", "builds the libraries twice, and is the long part `regressions` of .ci/run"),
     ("docs/hacking.md", r"^lab/mutants/", "changes the sources, and builds the core dozens of times"),
     ("docs/hacking.md", r"^RUMORMILL_REWRITE=1 ", "rewrites committed files; .ci/run runs the same tests without the variable"),
     ("docs/hacking.md", r"suite.py", "needs a checkout of Valkey"),
