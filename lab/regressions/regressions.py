@@ -37,7 +37,7 @@ CERTAIN = 4.1
 ROUNDS = ((2, 0.7), (5, 1.4), (12, 2.6), (24, CERTAIN))
 # The factor by which a figure must grow over all plans to count as a shift.
 SHIFT = 1.05
-# The number of confirmed plans for one kind of figure, after which its further suspects are not run again.
+# The number of confirmed plans for one family of figures, after which its further suspects are not run again.
 EXAMPLES = 2
 RUN_TIMEOUT_S = 120
 
@@ -212,7 +212,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--old", default=release, help="a commit or a directory; by default the last release")
     parser.add_argument("--new", default=str(ROOT), help="a commit or a directory; by default the working tree")
     parser.add_argument("--first-seed", type=int, default=0, help="the seed of the first plan (default: 0)")
-    parser.add_argument("--plans", type=int, default=400, help="the number of plans (default: 400)")
+    parser.add_argument("--plans", type=int, default=600, help="the number of plans (default: 600)")
     parser.add_argument("--replay", type=int, metavar="PLAN", help="describe one plan, and print its single runs")
     args = parser.parse_args()
     if args.replay is not None:
@@ -233,18 +233,21 @@ def main() -> int:
         flags = [] if has_queries else ["--no-default-features"]
         comparison = Comparison(build(old, "old", flags), build(new, "new", flags))
     kinds: dict[tuple[str, str], list[Difference]] = defaultdict(list)
+    # Figures that tend to have one cause share their examples, because each example costs dozens of runs.
+    families: dict[str, list[Difference]] = defaultdict(list)
     confirmed = []
     with ThreadPoolExecutor(os.cpu_count()) as pool:
         plans = range(args.first_seed, args.first_seed + args.plans)
         for done, differences in enumerate(pool.map(comparison.compare, plans), start=1):
             for it in differences:
                 kinds[re.sub(r"#\d|(?<=overtaking) \w+", "", it.figure), it.price].append(it)
+                families[re.sub(r".*overtaking.*|#\d|median|worst", "", it.figure)].append(it)
             if done % 100 == 0:
                 print(f"Compared {done} of {args.plans} plans.", file=sys.stderr)
-        for done, examples in enumerate(pool.map(comparison.find_examples, map(kinds.__getitem__, sorted(kinds))), 1):
+        for done, examples in enumerate(pool.map(comparison.find_examples, map(families.__getitem__, sorted(families))), 1):
             confirmed += examples
             if done % 10 == 0:
-                print(f"Compared the suspects of {done} of {len(kinds)} figures again.", file=sys.stderr)
+                print(f"Compared the suspects of {done} of {len(families)} figures again.", file=sys.stderr)
     alarms = len({it.plan for it in confirmed} | comparison.broken)
     if args.replay is None:
         alarms += report_shifts(kinds)

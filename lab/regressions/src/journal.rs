@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::plan::{HOSTS_MAX, Plan};
+use crate::plan::{HOSTS_MAX, Kind, Plan};
 
 /// The delay of something that never arrives. Without it, a build would look faster for losing its slowest messages.
 const NEVER: Duration = Duration::from_secs(200);
@@ -90,7 +90,10 @@ impl Journal {
         for call in self.calls.iter().filter(|call| call.source.activity == activity) {
             let Source { sender, recipient, .. } = call.source;
             failed += u64::from(call.outcome == Outcome::Failed);
-            let is_receiver = |host| recipient.map_or(host != sender, |only| host == only);
+            // In a total order the sender waits for its own message too, even if it is the last member.
+            let has_echo = plan.activities[activity].kind == Kind::TotalGroup;
+            let is_receiver =
+                |host| recipient.map_or(has_echo || host != sender, |only| host == only);
             for host in (0..plan.founders).filter(|&host| is_receiver(host) && plan.stays(host)) {
                 // A build that lets a stopping member make more of its calls must not look slower for that.
                 if plan.stays(sender) {

@@ -130,7 +130,7 @@ impl Member {
         }
     }
 
-    /// Records a payload from another member, and returns whether it is a duplicate.
+    /// Records a payload, and returns whether it is a duplicate.
     fn receive(&self, payload: &[u8]) -> bool {
         self.stage.plan.stays(self.host) && self.journal().add_arrival(id_of(payload), self.host)
     }
@@ -192,8 +192,9 @@ impl Member {
     pub async fn run_loop(self: Arc<Self>, source: Source, first_at: Instant) {
         let activity = &self.stage.plan.activities[source.activity];
         let bursts = (0..).map(|number| (activity.interval * number, activity.burst, activity.len));
-        let bursts = bursts.take_while(|&(offset, ..)| offset < activity.duration);
-        // One late, short call shows whether the events have done lasting harm.
+        let is_sender = activity.senders.contains(&self.host);
+        let bursts = bursts.take_while(|&(offset, ..)| is_sender && offset < activity.duration);
+        // One late, short call of every member shows whether the events have done lasting harm.
         for (offset, count, len) in bursts.chain([(DURATION_MAX, 1, size_of::<usize>())]) {
             let due_at = first_at + offset;
             sleep_until(due_at).await;

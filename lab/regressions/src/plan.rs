@@ -9,13 +9,13 @@ use fastrand::Rng;
 
 pub const HOSTS_MAX: usize = 8;
 /// Maximum duration of an activity.
-pub const DURATION_MAX: Duration = Duration::from_secs(40);
+pub const DURATION_MAX: Duration = Duration::from_secs(30);
 /// Time of the first event, after the start of the founders. All activities run at this time, so that they meet.
-const CLIMAX: Duration = Duration::from_secs(35);
+const CLIMAX: Duration = Duration::from_secs(15);
 const HAS_BULK_AND_QUERIES: bool = cfg!(feature = "bulk-and-queries");
-/// Limits of one activity, summed over all its receivers. They keep the processor time of a run below about a second.
-const DELIVERIES_MAX: f64 = 4_000.0;
-const DELIVERED_BYTES_MAX: f64 = 5e6;
+/// Limits of one activity, summed over all its receivers. They keep runs cheap, because many plans find more than long ones.
+const DELIVERIES_MAX: f64 = 3_000.0;
+const DELIVERED_BYTES_MAX: f64 = 3e6;
 
 #[derive(Debug)]
 pub struct Host {
@@ -34,6 +34,30 @@ pub enum Kind {
     Writes,
     FifoGroup,
     TotalGroup,
+}
+
+impl Kind {
+    /// Returns the maximum number of deliveries and of delivered bytes in an activity of this kind.
+    fn limits(self) -> (f64, f64) {
+        match self {
+            Self::Broadcasts | Self::Writes => (DELIVERIES_MAX, DELIVERED_BYTES_MAX),
+            // Each call has a task of its own. But streams are cheap to simulate, and their shared buffer fills only at 64 MiB.
+            Self::Messages => (DELIVERIES_MAX / 8.0, DELIVERED_BYTES_MAX * 26.0),
+            Self::Requests | Self::Queries => (DELIVERIES_MAX / 8.0, DELIVERED_BYTES_MAX),
+            Self::FifoGroup | Self::TotalGroup => (DELIVERIES_MAX / 8.0, DELIVERED_BYTES_MAX / 4.0),
+        }
+    }
+}
+
+/// The sizes and the rate of an activity's calls. The activities of a plan differ in their shapes, because most rules decide
+/// between small and large traffic.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Shape {
+    /// Many payloads that each fit a datagram.
+    Steady,
+    /// A few payloads that are about as large as possible.
+    Large,
+    Any,
 }
 
 /// A series of calls of one kind. Each activity has its own channel, map or group.
@@ -110,13 +134,8 @@ fn draw_tag_len(rng: &mut Rng, max: usize) -> usize {
     if rng.bool() { len } else { max - len }
 }
 
-/// Draws the time that a handler takes: none, that of some work, or that of a long poll.
 fn draw_handler(rng: &mut Rng) -> Duration {
-    match rng.u8(..5) {
-        0..2 => Duration::ZERO,
-        2 => draw_time(rng, 10.0, 10_000.0),
-        _ => draw_time(rng, 10_000.0, 40_000.0),
-    }
+    if rng.bool() { Duration::ZERO } else { draw_time(rng, 10.0, 20_000.0) }
 }
 
 /// Draws one stall of any length, or recurring stalls that get a member suspected but rarely declared dead.
@@ -131,13 +150,13 @@ fn draw_stall(rng: &mut Rng) -> Stall {
 }
 
 fn draw_kinds(rng: &mut Rng) -> Vec<Kind> {
-    let count = rng.usize(2..=4).min(3);
+    let count = rng.usize(1..=3).max(2);
     let draw = |_| match rng.u8(..12) {
         0..2 => Kind::Broadcasts,
         2..4 => Kind::Messages,
-        4 if HAS_BULK_AND_QUERIES => Kind::Queries,
-        4..6 => Kind::Requests,
-        6..9 => Kind::Writes,
+        4 if rng.bool() && HAS_BULK_AND_QUERIES => Kind::Queries,
+        4 => Kind::Requests,
+        5..9 => Kind::Writes,
         9 => Kind::FifoGroup,
         _ => Kind::TotalGroup,
     };
@@ -149,15 +168,16 @@ fn draw_kinds(rng: &mut Rng) -> Vec<Kind> {
 }
 
 fn draw_hosts(rng: &mut Rng, tag_len_max: usize) -> Vec<Host> {
-    let count = 1 + draw_scaled(rng, 1.0, HOSTS_MAX as f64) as usize;
+    // Small clusters are cheap to run, and show most faults too.
+    let count = if rng.u8(..16) == 0 { rng.usize(5..=HOSTS_MAX) } else { rng.usize(2..=4) };
     let draw_host = |rng: &mut Rng| Host {
-        delay: draw_time(rng, 0.8, 80.0),
+        delay: draw_time(rng, 1.0, 100.0),
         loss_percent: if rng.u8(..5) < 2 { draw_scaled(rng, 1.0, 12.0) as u8 } else { 0 },
         kbit: draw_scaled(rng, 400.0, 100_000.0) as u64,
         tag_len: draw_tag_len(rng, tag_len_max),
     };
     let usual = draw_host(rng);
-    (0..count).map(|_| if rng.u8(..3) == 0 { draw_host(rng) } else { Host { ..usual } }).collect()
+    (0..count).map(|_| if rng.bool() { draw_host(rng) } else { Host { ..usual } }).collect()
 }
 
 impl Plan {
@@ -169,7 +189,7 @@ impl Plan {
         let tag_len_max = 500 - 9 * groups.count();
         let hosts = draw_hosts(rng, tag_len_max);
         let mut plan = Self {
-            founders: hosts.len() - usize::from(rng.u8(..5) == 0),
+            founders: hosts.len() - usize::from(rng.u8(..6) == 0),
             hosts,
             activities: Vec::new(),
             events: Vec::new(),
@@ -178,12 +198,42 @@ impl Plan {
         let focus = rng.usize(..plan.founders);
         // In half of the plans, all members do the same, as in a replicated service.
         let sender = rng.bool().then_some(focus);
-        plan.activities = kinds.iter().map(|&kind| plan.draw_activity(rng, kind, sender)).collect();
+        let mut shapes = [Shape::Steady, Shape::Large, Shape::Any];
+        rng.shuffle(&mut shapes[1..]);
+        for (kind, shape) in kinds.into_iter().zip(shapes) {
+            plan.activities.push(plan.draw_activity(rng, kind, shape, sender));
+        }
+        if plan.activities.len() < 3 && rng.bool() {
+            plan.activities.push(plan.draw_long_polls(rng));
+        }
         plan.draw_events(rng, focus, tag_len_max);
         plan
     }
 
-    fn draw_activity(&self, rng: &mut Rng, kind: Kind, focus: Option<usize>) -> Activity {
+    /// Draws requests that make no load, but keep a handler of each member busy at all times.
+    fn draw_long_polls(&self, rng: &mut Rng) -> Activity {
+        let handler = draw_time(rng, 10_000.0, 35_000.0);
+        Activity {
+            kind: Kind::Requests,
+            senders: (0..self.founders).collect(),
+            recipient: None,
+            len: size_of::<usize>(),
+            begins_at: CLIMAX - draw_time(rng, 1_000.0, 5_000.0),
+            duration: DURATION_MAX,
+            interval: handler,
+            burst: 1,
+            handler,
+            is_bulk: false,
+        }
+    }
+
+    fn draw_activity(
+        &self,
+        rng: &mut Rng,
+        kind: Kind,
+        shape: Shape,
+        focus: Option<usize>,
+    ) -> Activity {
         let senders = match focus {
             None => (0..self.founders).collect(),
             Some(_) if rng.u8(..4) == 0 => vec![rng.usize(..self.founders)],
@@ -209,8 +259,7 @@ impl Plan {
         };
         let seconds = duration.as_secs_f64();
         let fitting_bytes = load * kbit as f64 * 125.0 * seconds / sharers as f64;
-        // Streams are cheap to simulate, and their shared buffer fills only at 64 MiB.
-        let bytes_max = DELIVERED_BYTES_MAX * if kind == Kind::Messages { 16.0 } else { 1.0 };
+        let (deliveries_max, bytes_max) = kind.limits();
         let bytes = fitting_bytes.min(bytes_max / copies);
         let len_max = bytes.min(match kind {
             Kind::Messages => 20e6,
@@ -218,15 +267,16 @@ impl Plan {
             Kind::FifoGroup | Kind::TotalGroup => 150e3,
             _ => 500e3,
         });
-        // A third of the payloads fit a datagram, and a third are about as large as possible.
-        let (low, high) =
-            [(100.0, 1_000.0), (8.0, len_max), (len_max / 2.0, len_max)][rng.usize(..3)];
-        let len = draw_scaled(rng, low, high);
-        // Each of these calls has a task of its own, which makes it costly.
-        let deliveries_max = DELIVERIES_MAX / if is_direct || is_request { 8.0 } else { 1.0 };
-        let count_max = (bytes / (len + 100.0)).clamp(1.0, deliveries_max / copies);
-        let count = if rng.bool() { count_max } else { draw_scaled(rng, 1.0, count_max) };
-        let burst = if rng.u8(..3) == 0 { draw_scaled(rng, 1.0, count).floor() } else { 1.0 };
+        let len = match shape {
+            Shape::Steady => draw_scaled(rng, 200.0, 1_000.0),
+            Shape::Large => draw_scaled(rng, len_max / 3.0, len_max),
+            Shape::Any => draw_scaled(rng, 8.0, len_max),
+        };
+        // Calls that are far apart share no datagrams, which makes each one costly.
+        let deliveries_max = deliveries_max / if seconds > 10.0 { 3.0 } else { 1.0 };
+        let count_max = (bytes / (len + 100.0)).min(deliveries_max / copies).max(1.0);
+        let count = if shape == Shape::Any { draw_scaled(rng, 1.0, count_max) } else { count_max };
+        let burst = if rng.u8(..4) == 0 { draw_scaled(rng, 1.0, count).floor() } else { 1.0 };
         let interval = Duration::from_micros((1e6 * seconds * burst / count) as u64);
         // One burst is still under way when the first event happens.
         let transfer = duration.mul_f64(load * len * burst / fitting_bytes).min(duration);
@@ -260,13 +310,13 @@ impl Plan {
             if !self.events.is_empty() {
                 at += draw_time(rng, 10.0, 20_000.0);
             }
-            let host = if rng.bool() { focus } else { rng.usize(..self.hosts.len()) };
+            let host = if rng.u8(..3) > 0 { focus } else { rng.usize(..self.hosts.len()) };
             let restart_after = rng.bool().then(|| draw_time(rng, 100.0, 20_000.0));
-            let incident = match rng.u8(..10) {
-                0 | 8 => Incident::Pause(draw_stall(rng)),
-                1 | 7 => Incident::Outage(draw_stall(rng)),
-                2 => Incident::Tags(draw_tag_len(rng, tag_len_max)),
-                3 => Incident::Crash { restart_after },
+            let incident = match rng.u8(..12) {
+                0..2 => Incident::Pause(draw_stall(rng)),
+                2..4 => Incident::Outage(draw_stall(rng)),
+                4..6 => Incident::Tags(draw_tag_len(rng, tag_len_max)),
+                6 => Incident::Crash { restart_after },
                 _ => Incident::Leave { restart_after },
             };
             // Whether a stopped member is back by then would depend on the build.

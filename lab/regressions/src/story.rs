@@ -17,7 +17,9 @@ use crate::plan::{Event, Incident, Kind, Plan};
 /// Time after which `docker stop` kills a process.
 const KILL_AFTER: Duration = Duration::from_secs(10);
 /// Length of a run. It leaves 40 s after the latest possible call for answers, late deliveries and reports.
-const RUN_TIME: Duration = Duration::from_secs(117);
+const RUN_TIME: Duration = Duration::from_secs(87);
+/// Time for which a sole founder runs before the plan begins. By then it has stopped waiting for its seeds.
+const SOLE_FOUNDER_LEAD: Duration = Duration::from_secs(20);
 
 struct Story {
     stage: Stage,
@@ -38,6 +40,9 @@ pub async fn run(sim: Simulation, plan: Arc<Plan>) -> Figures {
     for host in 0..plan.founders {
         story.start(host).await;
         sleep(story.draw_shift()).await;
+    }
+    if plan.founders == 1 {
+        sleep(SOLE_FOUNDER_LEAD).await;
     }
     story.start_loops();
     for &event in &plan.events {
@@ -88,7 +93,7 @@ impl Story {
                 (Kind::Messages | Kind::Requests, None) => (0..plan.founders).map(Some).collect(),
                 (_, recipient) => vec![recipient],
             };
-            for &sender in &activity.senders {
+            for sender in 0..plan.founders {
                 for &recipient in recipients.iter().filter(|&&it| it != Some(sender)) {
                     let source = Source { activity: index, sender, recipient };
                     let first_at = now + activity.begins_at - self.draw_shift() / 100;
