@@ -11,9 +11,13 @@
 
 use std::collections::BTreeSet;
 
-use super::Replica;
+use super::{Replica, Transport};
+use crate::store::Now;
 use crate::vector::VersionVector;
 use crate::wire::{HandoffRole, ReplicaStatus};
+
+/// Number of members that a search for one heir asks at first. Several are asked, so that the nearest can answer early.
+const FIRST_CANDIDATES: usize = 8;
 
 /// Progress of a handoff.
 #[derive(Debug, Default)]
@@ -31,6 +35,10 @@ pub(super) struct Handoff {
     has_leaving_copy: bool,
     /// Whether any member has reported its status since the start.
     pub(super) has_contact: bool,
+    /// Number of members that the last round of the search for one heir has asked.
+    candidates: usize,
+    /// Whether a member that stays has reported its status since that round.
+    has_staying_answer: bool,
 }
 
 impl Replica {
@@ -41,6 +49,42 @@ impl Replica {
             || !self.store.origins.ledger.is_empty()
             || self.store.out_of_order_sum() != 0;
         self.handoff = Handoff { has_started: true, has_writes, target, ..Handoff::default() };
+    }
+
+    /// Requests the status of each member that has not confirmed all writes yet.
+    pub(crate) fn ask_unconfirmed(&mut self, now: Now) {
+        // A bulk write can go on after the start of the handoff, so an heir may lack the latest writes.
+        let written = self.store.last_write();
+        let unconfirmed = self.peers.iter().filter(|(name, peer)| {
+            !self.handoff.heirs.contains(*name) || peer.acknowledged < written
+        });
+        let names: Vec<_> = unconfirmed.map(|(name, _)| name.clone()).collect();
+        names.iter().for_each(|name| self.request_status(now, name, Transport::Datagram));
+    }
+
+    /// Runs one round of the search for a single heir. Each round that finds none asks more members.
+    ///
+    /// A status has an entry for each writer, so the cost of asking everybody would grow with the square of the cluster's size.
+    pub(crate) fn ask_candidates(&mut self, now: Now) {
+        if self.handoff.has_started && !self.lacks_heir() {
+            return;
+        }
+        let asked = self.handoff.candidates;
+        let has_staying_answer = core::mem::take(&mut self.handoff.has_staying_answer);
+        let count = if asked == 0 || !self.handoff.has_started {
+            FIRST_CANDIDATES
+        } else if has_staying_answer {
+            // That member is probably fetching, and further ones would compete for our link. But its own link may be slow.
+            asked + asked.div_ceil(4)
+        } else {
+            2 * asked
+        };
+        self.handoff.candidates = count.min(self.peers.len()).max(FIRST_CANDIDATES);
+        let mut peers: Vec<_> = self.peers.iter().collect();
+        // Leaving members come last. They cannot inherit, but their replies show when the whole cluster is shutting down.
+        peers.sort_by_key(|(_, peer)| (peer.role == Some(HandoffRole::Leaving), peer.rank));
+        let names: Vec<_> = peers.into_iter().take(count).map(|(name, _)| name.clone()).collect();
+        names.iter().for_each(|name| self.request_status(now, name, Transport::Datagram));
     }
 
     /// Sets whether this node's disk fails. Such a node still fetches all writes, but does not reply as an heir.
@@ -109,6 +153,7 @@ impl Replica {
             return;
         }
         self.handoff.has_contact = true;
+        self.handoff.has_staying_answer |= status.role != HandoffRole::Leaving;
         let ledger = &self.store.origins.ledger;
         let has_write = |(id, number)| status.vector.get(id).max(ledger.get(id)) >= number;
         let has_all =
