@@ -7,7 +7,7 @@ use rumormill_tokio::simulation::simulate;
 use tokio::time::{Instant, sleep};
 
 use super::map_entries::start_with_maps;
-use super::{HOSTS, MINUTE, SECOND, choose_seeds};
+use super::{HOSTS, MINUTE, SECOND, choose_seeds, open_maps, start_many};
 
 /// Time in which a leaving member must learn that a member has its values, although the links are congested.
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(2);
@@ -154,6 +154,43 @@ fn a_map_whose_source_is_lost_is_incomplete_until_the_source_returns() {
         sim.heal();
         sim.wait_until(MINUTE, || !map.is_incomplete()).await;
         assert_eq!(map.iter().count(), 100);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_handoff_asks_few_members_and_further_ones_when_those_are_gone() {
+    simulate(choose_seeds(1, 5), async |sim| {
+        let members = start_many::<20>(&sim).await;
+        let maps = open_maps(&members).await;
+        fill(&maps[0], "small", 1, 10);
+        sleep(SECOND).await;
+        let count_sent = || members[0].call(|node, _| node.stats().messages_sent);
+        let before = count_sent();
+        members[0].hand_off(SECOND / 20).await?;
+        sleep(SECOND).await;
+        assert!((1..19).contains(&(count_sent() - before)), "{}", count_sent() - before);
+
+        sim.partition(&["m01", "m02"]);
+        fill(&maps[1], "large", 1, 50_000);
+        members[1].hand_off(SECOND).await?;
+        assert!(maps[2].get("large0").is_some());
+        Ok(())
+    });
+}
+
+#[test]
+fn nothing_is_lost_when_27_of_30_members_leave_at_once() {
+    simulate(choose_seeds(1, 10), async |sim| {
+        let members = start_many::<30>(&sim).await;
+        let maps = open_maps(&members).await;
+        let mut leaves = tokio::task::JoinSet::new();
+        for (member, map) in members.iter().cloned().zip(&maps).skip(3) {
+            map.set(&member.name().to_string(), vec![7; [60, 8_000, 20_000][sim.random(3)]])?;
+            leaves.spawn(async move { member.leave_within(25 * SECOND).await });
+        }
+        leaves.join_all().await.into_iter().try_for_each(|outcome| outcome)?;
+        sim.wait_until(MINUTE, || maps[..3].iter().all(|map| map.iter().count() == 27)).await;
         Ok(())
     });
 }

@@ -19,6 +19,7 @@ mod long_tags;
 mod map_discovery;
 mod map_entries;
 mod map_handoff;
+mod map_large_values;
 mod map_loading;
 mod map_prefixes;
 mod map_promises;
@@ -36,8 +37,8 @@ mod settings;
 use std::ops::Range;
 use std::time::Duration;
 
-use rumormill_tokio::Cluster;
 use rumormill_tokio::simulation::Simulation;
+use rumormill_tokio::{Cluster, Map};
 
 const HOSTS: [&str; 3] = ["ada", "bob", "eve"];
 const SECOND: Duration = Duration::from_secs(1);
@@ -59,6 +60,22 @@ async fn start_joined<const N: usize>(sim: &Simulation, hosts: [&str; N]) -> [Cl
     }
     sim.wait_until(MINUTE, || members.iter().all(|member| member.members().len() == N)).await;
     members.try_into().unwrap()
+}
+
+/// Starts the members `m00`, `m01` and so on, and waits until all know each other.
+async fn start_many<const N: usize>(sim: &Simulation) -> [Cluster; N] {
+    let hosts: [_; N] = std::array::from_fn(|index| format!("m{index:02}"));
+    start_joined(sim, hosts.each_ref().map(String::as_str)).await
+}
+
+/// Opens one map at each member, and lets the discovery settle.
+async fn open_maps(members: &[Cluster]) -> Vec<Map> {
+    let mut maps = Vec::new();
+    for member in members {
+        maps.push(member.map("flags").await.unwrap());
+    }
+    tokio::time::sleep(2 * SECOND).await;
+    maps
 }
 
 /// Names of the members that this member lists.

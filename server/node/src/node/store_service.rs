@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv_config::answers::HostFault;
 use kv_config::member_role::is_node;
-use kv_store::driver::{Handoff, Holders, ReplicaDriver};
+use kv_store::driver::{Handoff, Holders, LargeRumorLimiter, ReplicaDriver};
 use kv_store::plain::{Entry, Version};
 use kv_store::{Limits, Origin, Replica, SetOptions, Store, WireError, WriteReceipt};
 use rumormill::{Channel, Event, Fact, Instant, Member, Node, NodeName, RumorId};
@@ -25,7 +25,6 @@ use bulk_writes::BulkWriteTracker;
 pub(super) use handoff::HandoffOutcome;
 
 use super::host::Time;
-use super::large_rumors::LargeRumorLimiter;
 use super::persistence::Persistence;
 use super::thesis_sync::{self, ThesisSync};
 use super::write::WriteRejection;
@@ -36,6 +35,11 @@ use crate::resp::StoreAccess;
 
 /// Maximum number of changes in a batch for the disk: encoding a larger batch would stall the event loop.
 const UNQUEUED_CHANGES_MAX: usize = 5_000;
+/// Maximum length of a write that is broadcast. A longer one alone could make the node backlogged, and hold up the writes
+/// of all other clients.
+const RUMOR_LEN_MAX: usize = 32 << 10;
+/// Rate above which the writes that exceed a datagram are left to anti-entropy.
+const LARGE_RUMOR_BYTES_PER_SECOND: usize = 1 << 20;
 /// Default budget for tombstones in the thesis modes, in bytes. Every push/pull exchange carries all tombstones there.
 const THESIS_TOMBSTONE_BUDGET: usize = 1 << 20;
 
@@ -104,7 +108,7 @@ impl StoreService {
             thesis_sync: (!has_channels).then(|| ThesisSync::new(name)),
             started_rumors: Vec::new(),
             name: Bytes::copy_from_slice(name),
-            large_rumors: LargeRumorLimiter::default(),
+            large_rumors: LargeRumorLimiter::new(RUMOR_LEN_MAX, LARGE_RUMOR_BYTES_PER_SECOND),
             is_membership_new: true,
             warning_throttle: Throttle::default(),
             handoff: Handoff::new(Holders::Permanent),
