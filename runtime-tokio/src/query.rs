@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::future::poll_fn;
 use std::mem;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -13,13 +13,15 @@ use futures_core::Stream;
 use rumormill::{Channel, MemberState, NodeName};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::{self, JoinSet};
-use tokio::time::Instant;
+use tokio::time::{self, Instant};
 
 use crate::cluster::Cluster;
 use crate::request::RequestError;
 
 /// Default number of a query's requests in flight. Each needs a stream, so this leaves most streams to other work.
 const CONCURRENCY: usize = 32;
+/// Time after which an unanswered request gives up its place by default. Otherwise dead members could fill all places.
+const PLACE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A request for many members; see [`Cluster::query`].
 #[derive(Clone, Debug)]
@@ -29,14 +31,14 @@ pub struct Query {
     payload: Bytes,
     timeout: Duration,
     tags: Vec<(String, String)>,
-    concurrency: usize,
+    concurrency: Option<usize>,
 }
 
 impl Query {
     /// Creates a query for all members. `timeout` limits the whole query, and counts from [`Cluster::query`].
     pub fn new(channel: Channel, payload: &[u8], timeout: Duration) -> Self {
         let payload = Bytes::copy_from_slice(payload);
-        Self { channel, payload, timeout, tags: Vec::new(), concurrency: CONCURRENCY }
+        Self { channel, payload, timeout, tags: Vec::new(), concurrency: None }
     }
 
     /// Asks only the members whose tag `key` has this value. If you give several tags, a member must have them all.
@@ -45,12 +47,14 @@ impl Query {
         self
     }
 
-    /// Sets the maximum number of requests in flight. The default is 32, and 0 counts as 1.
+    /// Sets the maximum number of requests in flight. 0 counts as 1.
     ///
-    /// A lower limit spreads the load over time. However, a silent member keeps its place until it is declared dead or
+    /// By default, a query has 32 places, and a request gives up its place after 500 ms while it keeps waiting for its answer.
+    /// With this call the limit is strict, which suits large payloads, and handlers that must not all work at once. However,
+    /// a silent member then keeps its place until it is declared dead or
     /// the query times out. If such members fill all places, the remaining ones are [not asked](RequestError::NotAsked).
     pub fn concurrency(mut self, limit: usize) -> Self {
-        self.concurrency = limit.clamp(1, Semaphore::MAX_PERMITS);
+        self.concurrency = Some(limit.clamp(1, Semaphore::MAX_PERMITS));
         self
     }
 }
@@ -93,7 +97,7 @@ impl Cluster {
         recipients.sort_by_key(|member| member.state != MemberState::Alive);
 
         let started_at = Instant::now();
-        let places = Arc::new(Semaphore::new(concurrency));
+        let places = Arc::new(Semaphore::new(concurrency.unwrap_or(CONCURRENCY)));
         let mut answers = Answers { requests: JoinSet::new(), names: HashMap::new() };
         // Tokio starts tasks in any order, so each task queues for a place only once the previous task has its own.
         let (_, mut next_turn) = oneshot::channel::<()>();
@@ -108,13 +112,20 @@ impl Cluster {
             let request = answers.requests.spawn(async move {
                 // These waits need no timer, because the requests that hold the places end by the same deadline.
                 let _ = turn.await;
-                let _place = places.acquire().await;
+                let place = places.acquire().await;
                 drop(end_turn);
                 let remaining = timeout.saturating_sub(started_at.elapsed());
                 if remaining.is_zero() {
                     return Err(RequestError::NotAsked);
                 }
-                cluster.request(&name, channel, &payload, remaining).await
+                let mut request = pin!(cluster.request(&name, channel, &payload, remaining));
+                if concurrency.is_none() {
+                    if let Ok(outcome) = time::timeout(PLACE_TIMEOUT, &mut request).await {
+                        return outcome;
+                    }
+                    drop(place);
+                }
+                request.await
             });
             answers.names.insert(request.id(), member.name);
         }

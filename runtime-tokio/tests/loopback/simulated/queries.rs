@@ -7,7 +7,7 @@ use rumormill_tokio::simulation::simulate;
 use rumormill_tokio::{Cluster, Query, RequestError};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{HOSTS, MINUTE, SECOND, start_joined};
+use super::{HOSTS, MINUTE, SECOND, start_joined, start_many};
 
 const CHANNEL: Channel = Channel(1);
 
@@ -73,6 +73,26 @@ fn a_dropped_query_asks_no_further_member() {
         sleep(SECOND).await;
         drop(answers);
         assert!(timeout(5 * SECOND, requests.next()).await.is_err());
+        Ok(())
+    });
+}
+
+#[test]
+fn dead_members_fill_all_places_only_under_an_explicit_limit() {
+    simulate(0..1, async |sim| {
+        let members = start_many::<33>(&sim).await;
+        let last = &members[32];
+        answer_after(last, SECOND);
+        sim.partition(&["m32"]);
+        let query = Query::new(CHANNEL, b"", 2 * SECOND);
+        let (strict, default) = (last.query(query.clone().concurrency(32)), last.query(query));
+        for (mut answers, expected) in [(strict, 0), (default, 1)] {
+            let mut answered = 0;
+            while let Some((_, outcome)) = answers.next().await {
+                answered += usize::from(outcome.is_ok());
+            }
+            assert_eq!(answered, expected);
+        }
         Ok(())
     });
 }
