@@ -9,7 +9,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::sync::mpsc::{TryRecvError, channel};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant as Clock};
+use std::time::{Duration, Instant as Clock, UNIX_EPOCH};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut args = std::env::args().skip(1);
@@ -70,8 +70,8 @@ impl Member {
         // The operating system seeds the hashers of `std`, so they provide randomness without another crate.
         let random_byte = |_| RandomState::new().hash_one(addr).to_le_bytes()[0];
         let rng_seed = std::array::from_fn(random_byte);
-        let identity =
-            Identity::fresh(NodeName::new(name)?, addr, std::array::from_fn(random_byte));
+        let (unix_time, random) = (UNIX_EPOCH.elapsed()?, std::array::from_fn(random_byte));
+        let identity = Identity::fresh_at(NodeName::new(name)?, addr, unix_time, random);
         let node = Node::new(Instant::ZERO, identity, Params::quick(), rng_seed);
         let udp = UdpSocket::bind(addr)?;
         Ok(Self { node, udp, tcp, dials: Vec::new(), streams: BTreeMap::new(), start })

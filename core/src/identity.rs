@@ -6,6 +6,7 @@ use core::borrow::Borrow;
 use core::fmt::{self, Write as _};
 use core::net::SocketAddr;
 use core::num::NonZeroU64;
+use core::time::Duration;
 
 use thiserror::Error;
 
@@ -264,14 +265,33 @@ impl Identity {
     /// Take `random` from the operating system at every start, because it becomes the [`BootEpoch`]. Other members see
     /// these bytes, so do not copy them from the node's secret seed.
     ///
+    /// `unix_time` is the wall clock, whose seconds become the [`incarnation`](Self::incarnation). The node then outranks its
+    /// previous start at once, even at a new address.
+    ///
     /// ```
     /// # use rumormill::{Identity, NodeName};
     /// # let random = [1, 2, 3, 4];
-    /// let identity = Identity::fresh(NodeName::new("ada")?, "192.0.2.7:7946".parse()?, random);
-    /// # assert_eq!((identity.incarnation.0, identity.boot_epoch.0), (1, 0x0102_0304));
+    /// let unix_time = std::time::UNIX_EPOCH.elapsed()?;
+    /// let identity = Identity::fresh_at(NodeName::new("ada")?, "192.0.2.7:7946".parse()?, unix_time, random);
+    /// # assert_eq!((identity.incarnation.0.into(), identity.boot_epoch.0), (unix_time.as_secs(), 0x0102_0304));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     #[must_use]
+    pub fn fresh_at(
+        name: NodeName,
+        addr: SocketAddr,
+        unix_time: Duration,
+        random: [u8; 4],
+    ) -> Self {
+        // An absurd clock must leave room for refutations, and members ignore the incarnation 0.
+        let seconds = u32::try_from(unix_time.as_secs()).unwrap_or(u32::MAX / 2).max(1);
+        let boot_epoch = BootEpoch(u32::from_be_bytes(random));
+        Self { name, addr, incarnation: Incarnation(seconds), boot_epoch }
+    }
+
+    /// Like [`fresh_at`](Self::fresh_at), but starts at the incarnation 1.
+    #[must_use]
+    #[deprecated = "use `fresh_at`, because a restart at a new address can take half a minute without the time"]
     pub const fn fresh(name: NodeName, addr: SocketAddr, random: [u8; 4]) -> Self {
         let boot_epoch = BootEpoch(u32::from_be_bytes(random));
         Self { name, addr, incarnation: Incarnation(1), boot_epoch }

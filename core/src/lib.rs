@@ -124,7 +124,7 @@
 //! node deterministic, the workspace's lints forbid clocks, other sources of randomness, and iteration over hash
 //! tables.
 //!
-//! A real node needs a new seed from the operating system, and an [`Identity::fresh`], at each start. A repeated seed
+//! A real node needs a new seed from the operating system, and an [`Identity::fresh_at`], at each start. A repeated seed
 //! breaks the encryption, and a repeated [`BootEpoch`] causes lost broadcasts.
 //!
 //! # Serde

@@ -3,7 +3,7 @@
 
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 
-use rumormill::{BootEpoch, Identity, Incarnation, Instant, Node, NodeName, Params};
+use rumormill::{Identity, Instant, Node, NodeName, Params};
 
 use crate::clock::{entropy, wall_clock};
 use crate::error::StartError;
@@ -86,15 +86,11 @@ impl NodeOptions {
     fn identify(self, addr: SocketAddr) -> Result<(Identity, Params, [u8; 32]), StartError> {
         let seed = entropy().map_err(StartError::system("give random numbers"))?;
         let epoch = entropy().map_err(StartError::system("give random numbers"))?;
-        let seconds = u32::try_from(wall_clock().as_secs()).unwrap_or(u32::MAX / 2);
         let by_address = || NodeName::new(addr.to_string());
-        let name = self.name.map_or_else(by_address, Ok);
-        let identity = Identity {
-            name: name.expect("an address in text has 1 to 255 bytes"),
-            addr,
-            incarnation: self.incarnation.unwrap_or(Incarnation(seconds)),
-            boot_epoch: BootEpoch(u32::from_be_bytes(epoch)),
-        };
+        let name =
+            self.name.map_or_else(by_address, Ok).expect("an address in text has 1 to 255 bytes");
+        let mut identity = Identity::fresh_at(name, addr, wall_clock(), epoch);
+        identity.incarnation = self.incarnation.unwrap_or(identity.incarnation);
         Ok((identity, self.params, seed))
     }
 }

@@ -57,6 +57,19 @@ impl NodeOptions {
             has_empty_keyring: false,
         }
     }
+
+    /// Like [`builder`](Self::builder), for a program that already has the address to listen on.
+    ///
+    /// ```
+    /// # use rumormill_mio::NodeOptions;
+    /// let bind = std::net::SocketAddr::from(([127, 0, 0, 1], 7946));
+    /// let options = NodeOptions::builder_at("ada", bind).label("shop").build()?;
+    /// assert_eq!(options.bind, bind);
+    /// # Ok::<(), rumormill_mio::StartError>(())
+    /// ```
+    pub fn builder_at(name: impl AsRef<[u8]>, bind: SocketAddr) -> NodeOptionsBuilder {
+        Self::builder(name, &bind.to_string())
+    }
 }
 
 impl NodeOptionsBuilder {
