@@ -167,6 +167,9 @@ impl Cluster {
     /// A map waits only 30 s for a seed, so that the first member of a cluster becomes ready. If your member must never
     /// serve without the cluster's values, check this method in its readiness probe, beside
     /// [`Map::is_incomplete`](crate::Map::is_incomplete).
+    ///
+    /// The result is `false` while the seeds' names resolve only to this member's own address. The first pod of a deployment
+    /// looks like that, and must become ready. If your member must wait in that case too, leave its own name out of its seeds.
     #[must_use]
     pub fn awaits_seed(&self) -> bool {
         self.maps().awaits_seed()
