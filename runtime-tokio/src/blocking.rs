@@ -366,6 +366,12 @@ impl Cluster {
         self.inner.members()
     }
 
+    /// Returns the members that have failed or left; see [`rumormill_tokio::Cluster`](crate::Cluster::dead_members).
+    #[must_use]
+    pub fn dead_members(&self) -> Vec<Member> {
+        self.inner.dead_members()
+    }
+
     /// The [`members`](Self::members) whose tag `key` has this value.
     #[must_use]
     pub fn members_with(&self, key: &str, value: &str) -> Vec<Member> {
@@ -395,6 +401,13 @@ impl Cluster {
     #[track_caller]
     pub fn watch(&self, key: impl Into<String>, value: impl Into<String>) -> Watch {
         Watch { inner: self.inner.watch(key, value), runtime: self.runtime.clone() }
+    }
+
+    /// Watches all members, and reports restarts too; see [`rumormill_tokio::Cluster`](crate::Cluster::watch_all).
+    #[must_use]
+    #[track_caller]
+    pub fn watch_all(&self) -> Watch {
+        Watch { inner: self.inner.watch_all(), runtime: self.runtime.clone() }
     }
 
     /// Returns the [`members`](Self::members) without those that flap or lose much of their traffic.

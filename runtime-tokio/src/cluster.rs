@@ -139,11 +139,20 @@ impl Cluster {
 
     /// Returns the live and suspect members, including this member, sorted by name.
     ///
-    /// The result is a copy. Use [`call`](Self::call) to avoid copying thousands of members, or to see failed members.
+    /// The result is a copy. Use [`call`](Self::call) to avoid copying thousands of members.
     /// After [`leave`](Self::leave), the result is the last known set without this member.
     #[must_use]
     pub fn members(&self) -> Vec<OwnedMember> {
         self.shared.lock().node.members().live().by_name()
+    }
+
+    /// Returns the members that have failed or left, sorted by name. Their [`state`](OwnedMember::state) says which.
+    ///
+    /// A member stays in this list until it returns, or within the limits of [`remember_dead`](rumormill::Config::remember_dead).
+    /// The list has only the departures that this member has learned of, so it differs between members.
+    #[must_use]
+    pub fn dead_members(&self) -> Vec<OwnedMember> {
+        self.shared.lock().node.members().dead().by_name()
     }
 
     /// The [`members`](Self::members) whose tag `key` has this value.
@@ -163,7 +172,7 @@ impl Cluster {
     ///
     /// The watch yields the current set first. It yields the whole set again whenever one of these members joins,
     /// leaves, fails, or changes its address or tags. A restart goes unnoticed if the member returns with the same
-    /// address and tags before its failure is detected.
+    /// address and tags before its failure is detected. [`watch_all`](Self::watch_all) reports such a restart.
     ///
     /// The set includes this member if it has the tag. Unlike [`events`](Self::events), a watch also reports this
     /// member's own tag changes.
@@ -184,6 +193,29 @@ impl Cluster {
     #[track_caller]
     pub fn watch(&self, key: impl Into<String>, value: impl Into<String>) -> Watch {
         Watch::new(Arc::clone(&self.shared), &self.watches, rumormill::Watch::new(key, value))
+    }
+
+    /// Watches all [`members`](Self::members). Unlike [`watch`](Self::watch), this watch also yields when a member restarts.
+    ///
+    /// A restarted member has a new [`boot_epoch`](OwnedMember::boot_epoch), so use that number to keep state for each process:
+    ///
+    /// ```no_run
+    /// # async fn watch(cluster: rumormill_tokio::Cluster) {
+    /// # let mut connections = std::collections::BTreeMap::<(rumormill_tokio::rumormill::NodeName, _), ()>::new();
+    /// let mut all = cluster.watch_all();
+    /// while let Some(members) = all.next().await {
+    ///     connections.retain(|(name, epoch), _| {
+    ///         members.iter().any(|member| member.name == *name && member.boot_epoch() == *epoch)
+    ///     });
+    /// }
+    /// # }
+    /// ```
+    ///
+    /// The quick restart of a member that shows no boot epoch goes unnoticed, unless its metadata changes.
+    #[must_use]
+    #[track_caller]
+    pub fn watch_all(&self) -> Watch {
+        Watch::new(Arc::clone(&self.shared), &self.watches, rumormill::Watch::all())
     }
 
     /// Returns the [`members`](Self::members) without those that flap or lose much of their traffic.

@@ -1,4 +1,4 @@
-//! Stream of the members that have a certain tag.
+//! Stream of all members, or of those that have a certain tag.
 //!
 //! Some programs call `cluster.watch(..).next()` repeatedly. In a tight loop, each new watch would yield the current
 //! set at once, and the loop would spin. So such a call *resumes* the watch that was just dropped, and waits for a
@@ -25,7 +25,7 @@ const RESUME_WITHIN: Duration = Duration::from_millis(1);
 /// Time after which a resumed watch yields the members even if they are unchanged, so that the caller never hangs.
 const REPEAT_AFTER: Duration = Duration::from_secs(1);
 
-/// Stream of the members that have a certain tag; see [`Cluster::watch`](crate::Cluster::watch). Implements
+/// Stream of all members, or of those that have a certain tag; see [`Cluster::watch`](crate::Cluster::watch). Implements
 /// [`futures_core::Stream`].
 ///
 /// A slow reader skips intermediate sets and gets only the latest. The stream ends when the member leaves or stops.
@@ -67,7 +67,7 @@ impl Watch {
         Self { shared, subscription, changed, fallback }
     }
 
-    /// Returns all live members with the tag, sorted by name: at once on the first call, then whenever they have
+    /// Returns the watched members, sorted by name: at once on the first call, then whenever they have
     /// changed. `None` if there will be no more. Cancel safe, as in `select!`.
     pub async fn next(&mut self) -> Option<Vec<OwnedMember>> {
         poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await

@@ -5,7 +5,7 @@ use core::fmt;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use crate::identity::{Incarnation, NodeName};
+use crate::identity::{BootEpoch, Incarnation, NodeName};
 use crate::time::Instant;
 use crate::wire::message::{Versions, WireState};
 use crate::wire::tags::{Advert, Tags, takes_envelopes};
@@ -163,7 +163,7 @@ pub struct OwnedMember {
     pub name: NodeName,
     /// Gossip address of the member. To announce the ports of its other services, a member should use tags.
     pub addr: SocketAddr,
-    /// State of the member: alive or suspect.
+    /// State of the member. In a list of live members, it is alive or suspect.
     pub state: MemberState,
     /// Meta of the member, as bytes.
     pub meta: Vec<u8>,
@@ -180,6 +180,15 @@ impl OwnedMember {
     #[must_use]
     pub fn tags(&self) -> Tags<'_> {
         Tags::of(&self.meta)
+    }
+
+    /// Returns the number that differs at each start of the member, and so shows a restart.
+    ///
+    /// The number travels among the tags. It is `None` if the member runs memberlist or has turned
+    /// [`advertise`](crate::Config::advertise) off, if its metadata has a format of its own, or if its tags leave no room.
+    #[must_use]
+    pub fn boot_epoch(&self) -> Option<BootEpoch> {
+        Advert::find(&self.meta).map(|advert| advert.epoch)
     }
 
     /// The tags that the member's application has set; see [`Member::user_tags`].
@@ -220,6 +229,11 @@ impl<'a, I: Iterator<Item = Member<'a>>> Members<I> {
     /// Keeps only members that are alive or suspect.
     pub fn live(self) -> Members<impl Iterator<Item = Member<'a>>> {
         Members(self.0.filter(|member| member.state.is_live()))
+    }
+
+    /// Keeps only members that have failed or left.
+    pub fn dead(self) -> Members<impl Iterator<Item = Member<'a>>> {
+        Members(self.0.filter(|member| !member.state.is_live()))
     }
 
     /// Keeps only members whose [tag](Member::tag) has this value.

@@ -213,3 +213,34 @@ fn members_whose_moves_overlap_soon_list_each_other_and_never_depart_again() {
         Ok(())
     });
 }
+
+#[test]
+fn only_the_watch_of_all_members_reports_a_quick_restart() {
+    simulate(0..2, async |sim| {
+        let [ada, bob, eve] = start_joined(&sim, HOSTS).await;
+        eve.set_tags([("role", "web")])?;
+        sleep(5 * SECOND).await;
+        let (mut all, mut web) = (ada.watch_all(), ada.watch("role", "web"));
+        let before = all.next().await.unwrap();
+        assert_eq!(next_names(&mut web).await, ["eve"]);
+
+        sim.crash("eve").await;
+        let eve = sim.start("eve").await;
+        eve.set_tags([("role", "web")])?;
+        eve.join_hosts(["ada:7946"]).await?;
+        let after = timeout(5 * SECOND, all.next()).await?.unwrap();
+        let has_restarted = [0, 1, 2].map(|it| after[it].boot_epoch() != before[it].boot_epoch());
+        assert_eq!(has_restarted, [false, false, true]);
+        assert!(timeout(10 * SECOND, web.next()).await.is_err());
+        assert!(timeout(SECOND, all.next()).await.is_err());
+        assert_eq!(ada.dead_members(), []);
+
+        bob.leave().await;
+        assert_eq!(next_names(&mut all).await, ["ada", "eve"]);
+        sim.crash("eve").await;
+        assert_eq!(next_names(&mut all).await, ["ada"]);
+        let states: Vec<_> = ada.dead_members().iter().map(|it| it.state).collect();
+        assert_eq!(states, [MemberState::Left, MemberState::Dead]);
+        Ok(())
+    });
+}
