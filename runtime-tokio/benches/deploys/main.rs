@@ -22,6 +22,8 @@ const ENTRIES: u32 = 5;
 const RESTARTS: u32 = 10;
 /// The members that serve as seeds. They are not restarted.
 const SEEDS: u32 = 3;
+/// The size above which the writes of all members take too long to simulate.
+const WRITERS_MAX: u32 = 100;
 const IDLE_TIME: Duration = Duration::from_secs(20);
 
 fn main() {
@@ -116,6 +118,9 @@ async fn measure(size: u32) -> Result<(), Box<dyn Error>> {
     sleep(5 * SECOND).await;
     report("one restart", began, took, RESTARTS);
 
+    if size > WRITERS_MAX {
+        return Ok(());
+    }
     for len in [60, 2_000] {
         let began = Instant::now();
         for (round, member) in

@@ -3,6 +3,7 @@
 //! A broadcast is prompt, keeps its order, and needs no connection. But a map has no backpressure, and the member's later
 //! broadcasts queue behind its writes. Large writes are therefore broadcast only while the network takes them easily.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use kv_store::driver::{LargeRumorLimiter, is_paced};
@@ -10,21 +11,36 @@ use rumormill::{Instant, Node, RumorId};
 
 /// Maximum length of a write that is broadcast. It has room for a value of 16 KiB with its key.
 const LEN_MAX: usize = 17 << 10;
-/// Rate of one map's large writes above which fetching is cheaper, because a fetch brings many writes and skips overwritten ones.
-const BYTES_PER_SECOND: usize = 128 << 10;
-/// Time after which a broadcast that still lacks its acks shows a queue. It exceeds the round trip between continents.
-const QUEUED_AFTER: Duration = Duration::from_millis(500);
+/// Rate of one map's large writes above which they are fetched. It also limits the burst that a later broadcast must wait for.
+const BYTES_PER_SECOND: usize = 64 << 10;
+/// Time within which writes count as one burst, and so do not see each other as a queue.
+const BURST_TIME: Duration = Duration::from_millis(5);
+/// Bytes of earlier bursts that may still lack their acks. This leaves room for a steady writer on a long path.
+const IN_TRANSIT_MAX: usize = 6 << 10;
+/// Time after which even a single broadcast without its acks shows a queue. It exceeds the round trip between continents.
+const LATE_AFTER: Duration = Duration::from_millis(500);
+/// Time for which writes are fetched after a queue has shown. Without the pause, each ack would let the queue fill again.
+const PAUSE: Duration = Duration::from_secs(10);
+
+#[derive(Debug)]
+struct SentWrite {
+    id: RumorId,
+    at: Instant,
+    len: usize,
+}
 
 #[derive(Debug)]
 pub(super) struct LargeWrites {
     limiter: LargeRumorLimiter,
-    /// A recent broadcast of this map with its start. Its progress also shows the queues at relays and recipients.
-    sample: Option<(RumorId, Instant)>,
+    /// The broadcasts of the rounds with large writes that may lack their acks, oldest first. Acks also show the queues at relays and recipients.
+    in_transit: VecDeque<SentWrite>,
+    paused_until: Instant,
 }
 
 impl LargeWrites {
     pub(super) const fn new() -> Self {
-        Self { limiter: LargeRumorLimiter::new(LEN_MAX, BYTES_PER_SECOND), sample: None }
+        let limiter = LargeRumorLimiter::new(LEN_MAX, BYTES_PER_SECOND);
+        Self { limiter, in_transit: VecDeque::new(), paused_until: Instant::ZERO }
     }
 
     /// Returns whether a write of `len` bytes may be broadcast. `holders` counts the other members that have the map.
@@ -35,17 +51,30 @@ impl LargeWrites {
         holders: usize,
         len: usize,
     ) -> bool {
+        if !self.limiter.try_admit(now, len) || now < self.paused_until {
+            return false;
+        }
+        self.in_transit.retain(|write| node.is_in_transit(&write.id));
+        if self.has_queue(now) {
+            tracing::debug!(
+                "broadcasts are queueing, so members will fetch the large values of a map"
+            );
+            self.paused_until = now + PAUSE;
+            return false;
+        }
         // A broadcast also goes to the members without this map.
         let is_widely_held = 2 * (holders + 1) >= node.live_members();
-        let is_late =
-            |(id, at): &(RumorId, Instant)| now >= *at + QUEUED_AFTER && node.is_in_transit(id);
-        let has_queue = node.is_backlogged() || self.sample.as_ref().is_some_and(is_late);
-        self.limiter.try_admit(now, len) && is_widely_held && !has_queue && is_paced(node)
+        is_widely_held && is_paced(node) && !node.is_backlogged()
     }
 
-    pub(super) fn on_broadcast(&mut self, node: &Node, now: Instant, id: RumorId) {
-        if self.sample.as_ref().is_none_or(|(sample, _)| !node.is_in_transit(sample)) {
-            self.sample = Some((id, now));
-        }
+    fn has_queue(&self, now: Instant) -> bool {
+        let earlier = self.in_transit.iter().filter(|write| write.at + BURST_TIME < now);
+        earlier.map(|write| write.len).sum::<usize>() > IN_TRANSIT_MAX
+            || self.in_transit.front().is_some_and(|write| write.at + LATE_AFTER < now)
+    }
+
+    /// Records a broadcast of a round in which a large write was admitted.
+    pub(super) fn on_broadcast(&mut self, id: RumorId, at: Instant, len: usize) {
+        self.in_transit.push_back(SentWrite { id, at, len });
     }
 }
