@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use rumormill::wire::packet::{Opener, PACKET_SIZES};
 use rumormill::{
-    AskId, BootEpoch, Config, Delivery, ExtraConfig, Fact, Identity, Incarnation, Instant, Node,
-    NodeName, Output, Params, RumorId, SEEDS_MAX, Sender, StreamId, StreamInput,
+    AskId, BootEpoch, Config, Delivery, EventKind, ExtraConfig, Identity, Incarnation, Instant,
+    Node, NodeName, Output, Params, RumorId, SEEDS_MAX, Sender, StreamId, StreamInput,
 };
 
 use super::draw::{IPS, NAMES, PORT};
@@ -120,8 +120,11 @@ impl Cluster {
                     // The messages of sessions, and failed messages, do not wait in the queue of events.
                     events += usize::from(!matches!(
                         event.fact,
-                        Fact::Message { from: Sender::Member(_), delivery: Delivery::Reliable, .. }
-                            | Fact::MessageFailed { .. }
+                        EventKind::Message {
+                            from: Sender::Member(_),
+                            delivery: Delivery::Reliable,
+                            ..
+                        } | EventKind::MessageFailed { .. }
                     ));
                     assert!(event.number >= peer.next_event, "events are numbered in order");
                     peer.next_event = event.number + 1;
@@ -278,13 +281,13 @@ impl Peer {
         self.ends.iter_mut().find(|end| end.id == id)
     }
 
-    fn remember(&mut self, fact: &Fact) {
+    fn remember(&mut self, fact: &EventKind) {
         match fact {
-            Fact::AskJoin { ask, .. } | Fact::AskMerge { ask, .. } => {
+            EventKind::AskJoin { ask, .. } | EventKind::AskMerge { ask, .. } => {
                 push_bounded(&mut self.asks, *ask);
             }
-            Fact::Rumor { id, .. } => push_bounded(&mut self.rumors, id.clone()),
-            Fact::LeaveDone => self.left = true,
+            EventKind::Rumor { id, .. } => push_bounded(&mut self.rumors, id.clone()),
+            EventKind::LeaveDone => self.left = true,
             _ => {}
         }
     }

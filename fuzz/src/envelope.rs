@@ -8,7 +8,7 @@ use rumormill::wire::packet::{Opener, put_label};
 use rumormill::wire::stream::put_user_message;
 use rumormill::wire::tags::Advert;
 use rumormill::wire::{META_LEN_MAX, sections as wire, serf};
-use rumormill::{BootEpoch, Channel, Delivery, Fact, Mode, StreamInput};
+use rumormill::{BootEpoch, Channel, Delivery, EventKind, Mode, StreamInput};
 
 use super::world::{
     FRIEND, NetworkAction, PLAIN, Setup, World, addr, bytes_of, datagram, sealed_stream,
@@ -128,12 +128,12 @@ fn told(world: &World) -> Vec<Delivered<'_>> {
     world.facts.iter().filter_map(about_messages).collect()
 }
 
-fn about_messages(fact: &Fact) -> Option<Delivered<'_>> {
+fn about_messages(fact: &EventKind) -> Option<Delivered<'_>> {
     match *fact {
-        Fact::Rumor { channel, hop, ref payload, .. } => {
+        EventKind::Rumor { channel, hop, ref payload, .. } => {
             Some(Delivered::Rumor { channel, hop, payload })
         }
-        Fact::Message { channel, ref payload, delivery, .. } => {
+        EventKind::Message { channel, ref payload, delivery, .. } => {
             Some(Delivered::Message { channel, payload, delivery })
         }
         _ => None,

@@ -3,7 +3,7 @@
 
 use rumormill::wire::message::{Alive, Message, NodeAddr};
 use rumormill::wire::tags::{Advert, CAPABILITY_ENVELOPE, CAPABILITY_LINKS, CAPABILITY_RELAYS};
-use rumormill::{BootEpoch, Fact, Incarnation};
+use rumormill::{BootEpoch, EventKind, Incarnation};
 
 use super::draw::{Draw, NAMES};
 use super::world::{FRIEND, PLAIN, Setup, World, addr, alive, bytes_of, datagram};
@@ -48,7 +48,7 @@ pub(super) fn check_message(user: &[u8], setup: Setup<'_>) {
     world.wake(24);
     let mut told = Vec::new();
     for fact in &world.facts {
-        let Fact::Rumor { id, payload, .. } = fact else { continue };
+        let EventKind::Rumor { id, payload, .. } = fact else { continue };
         let is_unchanged = match user.starts_with(BUNDLE) {
             true => (0..=user.len()).any(|start| user[start..].starts_with(payload)),
             false => user.starts_with(PIECE) && user.ends_with(payload) && told.is_empty(),

@@ -11,7 +11,7 @@ use rumormill::wire::packet::{self, Checksum, Opener, PacketError, PacketWriter,
 use rumormill::wire::stream::{Layers, frame};
 use rumormill::wire::tags::{Advert, CAPABILITY_ENVELOPE, CAPABILITY_LINKS};
 use rumormill::{
-    AskId, BootEpoch, Config, Fact, Identity, Incarnation, Instant, Key, Keyring, Member,
+    AskId, BootEpoch, Config, EventKind, Identity, Incarnation, Instant, Key, Keyring, Member,
     MemberState, Mode, Node, NodeName, Output, Params, StreamId, StreamInput, Verdict,
 };
 
@@ -169,7 +169,7 @@ pub(super) struct World {
     pub(super) node: Node,
     pub(super) now: Instant,
     pub(super) actions: Vec<NetworkAction>,
-    pub(super) facts: Vec<Fact>,
+    pub(super) facts: Vec<EventKind>,
     /// Whom a dialled stream reaches; anybody else does not answer.
     pub(super) reachable: Option<SocketAddr>,
     sealed: Option<Version>,
@@ -245,7 +245,9 @@ impl World {
                 }
                 Output::Close { stream } => NetworkAction::Close { stream },
                 Output::Event(event) => {
-                    if let Fact::AskJoin { ask, .. } | Fact::AskMerge { ask, .. } = event.fact {
+                    if let EventKind::AskJoin { ask, .. } | EventKind::AskMerge { ask, .. } =
+                        event.fact
+                    {
                         self.answer(ask);
                     }
                     self.facts.push(event.fact);

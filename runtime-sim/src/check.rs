@@ -47,8 +47,8 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use rumormill::{
-    Cause, Delivery, Event, Fact, Incarnation, Instant, KEYS_MAX, Member, MemberState, Mode, Node,
-    NodeName, SEEDS_MAX, ShortId,
+    Cause, Delivery, Event, EventKind, Incarnation, Instant, KEYS_MAX, Member, MemberState, Mode,
+    Node, NodeName, SEEDS_MAX, ShortId,
 };
 use siphasher::sip::SipHasher13;
 use thiserror::Error;
@@ -516,11 +516,11 @@ impl Watch for Checker {
     fn told(&mut self, at: Instant, id: ProcessId, node: &Node, event: &Event) {
         let observed = self.observed(id);
         // The event being delivered was in the queue too. `Resync` is an exception, as it stands for dropped events.
-        let this = usize::from(!matches!(event.fact, Fact::Resync { .. }));
+        let this = usize::from(!matches!(event.fact, EventKind::Resync { .. }));
         observed.events = observed.events.max(node.events_waiting() + this);
         let expected = observed.next_event;
         observed.next_event = event.number + 1;
-        let skipped = if let Fact::Resync { dropped } = event.fact {
+        let skipped = if let EventKind::Resync { dropped } = event.fact {
             observed.events_dropped += dropped;
             dropped - 1
         } else {
@@ -531,21 +531,21 @@ impl Watch for Checker {
             self.record_breach(Rule::Unaccounted, at, id, detail);
         }
         match &event.fact {
-            Fact::Failed { name, .. } => self.check_false_positive(at, id, name),
-            Fact::Refuted { .. } => self.check_refutation(at, id, node),
+            EventKind::Failed { name, .. } => self.check_false_positive(at, id, name),
+            EventKind::Refuted { .. } => self.check_refutation(at, id, node),
             // The lost events may include the reaping of a member.
-            Fact::Resync { .. } => {
+            EventKind::Resync { .. } => {
                 let observed = self.observed(id);
                 observed.members.clear();
                 observed.resynced = true;
             }
-            Fact::Reaped { name } => {
+            EventKind::Reaped { name } => {
                 self.observed(id).members.retain(|seen| seen.name != *name);
             }
-            Fact::Message { delivery: Delivery::BestEffort, .. } => {
+            EventKind::Message { delivery: Delivery::BestEffort, .. } => {
                 self.observed(id).told.messages += 1;
             }
-            Fact::Rumor { id: rumor, .. } => {
+            EventKind::Rumor { id: rumor, .. } => {
                 self.observed(id).told.rumors += 1;
                 self.check_rumor(at, id, node, rumor.short());
                 if let Some(from) = event.fact.via() {

@@ -14,7 +14,7 @@ use core::time::Duration;
 
 use rumormill::wire::encoded_len;
 use rumormill::wire::message::{Alive, NodeAddr, NodeState, WireState};
-use rumormill::{Channel, Config, Event, Fact, Member, Node, Params, Stagger};
+use rumormill::{Channel, Config, Event, EventKind, Member, Node, Params, Stagger};
 use serde::Serialize;
 
 use crate::chance::Ratio;
@@ -148,12 +148,12 @@ impl Receiver {
 impl App for Receiver {
     fn on_event(&mut self, _: &mut Ctl<'_>, event: Event) {
         match event.fact {
-            Fact::Rumor { payload, .. } => {
+            EventKind::Rumor { payload, .. } => {
                 if let Some(number) = payload.first_chunk() {
                     self.record(u64::from_be_bytes(*number));
                 }
             }
-            Fact::Failed { .. } => self.failures += 1,
+            EventKind::Failed { .. } => self.failures += 1,
             _ => {}
         }
     }

@@ -8,8 +8,8 @@ use rumormill::wire::message::{Accusation, Ack, Alive, Message};
 use rumormill::wire::packet::{Checksum, PacketWriter};
 use rumormill::wire::tags::{Advert, CAPABILITY_ENVELOPE};
 use rumormill::{
-    BootEpoch, Cause, Channel, Config, Delivery, Event, Fact, Identity, Incarnation, Instant, Mode,
-    Node, NodeName, Output, Params, RumorId, SeqNo,
+    BootEpoch, Cause, Channel, Config, Delivery, Event, EventKind, Identity, Incarnation, Instant,
+    Mode, Node, NodeName, Output, Params, RumorId, SeqNo,
 };
 use rumormill_sim::check::{Checker, Rule};
 use rumormill_sim::{ProcessId, Watch};
@@ -41,7 +41,7 @@ fn an_incarnation_that_falls_is_seen_unless_the_member_was_forgotten_or_moved() 
         swapped(&mut checker, &[alive(4, HOME, b"")])
     };
     assert_eq!(fallen(None), Some(Rule::IncarnationFell));
-    assert_eq!(fallen(Some(event(0, Fact::Reaped { name: name("m") }))), None);
+    assert_eq!(fallen(Some(event(0, EventKind::Reaped { name: name("m") }))), None);
     let mut checker = Checker::default();
     observed(&mut checker, &[alive(5, HOME, b"")]);
     assert_eq!(swapped(&mut checker, &[alive(4, AWAY, b"")]), None);
@@ -109,13 +109,13 @@ fn datagrams_and_events_that_are_not_counted_are_seen() {
     assert_eq!(rule(&checker), Some(Rule::Unaccounted));
     // An event that is missing; one that was dropped and told so.
     for (number, fact, breach) in [
-        (2, Fact::LeaveDone, Some(Rule::Unaccounted)),
-        (1, Fact::LeaveDone, None),
-        (3, Fact::Resync { dropped: 3 }, None),
+        (2, EventKind::LeaveDone, Some(Rule::Unaccounted)),
+        (1, EventKind::LeaveDone, None),
+        (3, EventKind::Resync { dropped: 3 }, None),
     ] {
         let mut checker = Checker::default();
         let node = observed(&mut checker, &[]);
-        checker.told(Instant::ZERO, first(), &node, &event(0, Fact::LeaveDone));
+        checker.told(Instant::ZERO, first(), &node, &event(0, EventKind::LeaveDone));
         checker.told(Instant::ZERO, first(), &node, &event(number, fact));
         assert_eq!(rule(&checker), breach);
     }
@@ -220,7 +220,7 @@ fn a_rumour_is_delivered_once_per_boot() {
     let rumor = |number: u64| {
         let id = RumorId::Numbered { origin: name("m"), epoch: BootEpoch(1), sequence: 1 };
         let (from, payload) = ("10.0.0.1:1".parse().unwrap(), Default::default());
-        event(number, Fact::Rumor { id, channel: Channel(1), hop: None, from, payload })
+        event(number, EventKind::Rumor { id, channel: Channel(1), hop: None, from, payload })
     };
     for (pause, breach) in [(1, Some(Rule::RumorTwice)), (200, None)] {
         let mut checker = Checker::default();
@@ -308,7 +308,7 @@ fn a_rumour_that_goes_back_to_its_sender_is_seen() {
     assert_eq!(node.last_datagram().cause, Cause::Forward);
     let told = |checker: &mut Checker, number, from| {
         let (channel, payload) = (Channel::BARE, Default::default());
-        let fact = Fact::Rumor { id: id.clone(), channel, hop: None, from, payload };
+        let fact = EventKind::Rumor { id: id.clone(), channel, hop: None, from, payload };
         checker.told(Instant::ZERO, first(), &node, &event(number, fact));
     };
     checker.sent(Instant::ZERO, first(), &node, member_addr(), b"x");
@@ -356,7 +356,7 @@ fn members_of_another_cluster_are_seen() {
 #[test]
 fn failures_in_a_healthy_cluster_are_false_alarms_and_leaves_are_none() {
     let failed = |number| {
-        let fact = Fact::Failed {
+        let fact = EventKind::Failed {
             name: name("m"),
             addr: "10.0.0.9:7946".parse().unwrap(),
             reported_by: name("me"),
@@ -450,7 +450,7 @@ fn refutations_that_follow_each_other_within_a_gossip_interval_are_seen() {
         let mut checker = Checker::default();
         let node = observed(&mut checker, &[]);
         for (number, at) in [(0, 1_000), (1, 1_000 + millis)] {
-            let fact = Fact::Refuted { accuser: None, incarnation: Incarnation(2) };
+            let fact = EventKind::Refuted { accuser: None, incarnation: Incarnation(2) };
             let at = Instant::ZERO + Duration::from_millis(at);
             checker.told(at, first(), &node, &event(number, fact));
         }
@@ -470,7 +470,7 @@ fn name(name: &str) -> NodeName {
     NodeName::new(name).unwrap()
 }
 
-const fn event(number: u64, fact: Fact) -> Event {
+const fn event(number: u64, fact: EventKind) -> Event {
     Event { number, at: Instant::ZERO, fact }
 }
 

@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use rumormill::wire::message::{Message, Ping, Source};
 use rumormill::{
-    Channel, Config, Delivery, Event, Fact, Instant, MemberState, Node, NodeName, Params,
+    Channel, Config, Delivery, Event, EventKind, Instant, MemberState, Node, NodeName, Params,
 };
 use rumormill_sim::{
     App, Bandwidth, Clock, Ctl, Latency, Link, Network, ProcessId, Ratio, Spawn, Streams, Watch,
@@ -26,7 +26,7 @@ struct Inbox {
 
 impl App for Inbox {
     fn on_event(&mut self, ctl: &mut Ctl<'_>, event: Event) {
-        if let Fact::Message { payload, .. } = event.fact {
+        if let EventKind::Message { payload, .. } = event.fact {
             self.messages.push((ctl.now(), payload.to_vec()));
         }
     }

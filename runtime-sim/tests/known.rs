@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use rumormill::{Channel, Config, Event, Fact, Params, Stagger};
+use rumormill::{Channel, Config, Event, EventKind, Params, Stagger};
 use rumormill_sim::{App, Ctl, Latency, Network, ProcessId, Spawn, World};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -17,7 +17,7 @@ struct Ear {
 impl App for Ear {
     fn on_event(&mut self, _: &mut Ctl<'_>, event: Event) {
         match event.fact {
-            Fact::Rumor { .. } => self.rumors += 1,
+            EventKind::Rumor { .. } => self.rumors += 1,
             _ => self.others += 1,
         }
     }

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use rumormill::{BootEpoch, Channel, Config, Delivery, Event, Fact, MemberState, Params};
+use rumormill::{BootEpoch, Channel, Config, Delivery, Event, EventKind, MemberState, Params};
 use rumormill_sim::{App, Bandwidth, Ctl, Latency, Network, ProcessId, Ratio, Spawn, World};
 
 const MS: Duration = Duration::from_millis(1);
@@ -94,7 +94,7 @@ fn send_to_first(world: &mut World<Notebook>, sender: usize, payload: &[u8], del
 
 fn count_messages(world: &World<Notebook>, id: ProcessId) -> usize {
     let events = &world.app(id).unwrap().0;
-    events.iter().filter(|event| matches!(event.fact, Fact::Message { .. })).count()
+    events.iter().filter(|event| matches!(event.fact, EventKind::Message { .. })).count()
 }
 
 #[test]
@@ -169,7 +169,7 @@ fn a_stream_to_a_crashed_process_fails_and_one_to_nobody_too() {
     world.act(a, |ctl, _| ctl.act(|node, now| node.join(now, &seeds)));
     let failed = |world: &World<Notebook>| {
         let events = &world.app(a).unwrap().0;
-        events.iter().filter(|event| matches!(event.fact, Fact::SeedFailed { .. })).count()
+        events.iter().filter(|event| matches!(event.fact, EventKind::SeedFailed { .. })).count()
     };
     assert!(world.run_until(SECOND, |world| failed(world) == 2));
 }
@@ -348,7 +348,7 @@ fn sees(world: &World<Notebook>, index: usize) -> usize {
 
 fn message(world: &World<Notebook>, id: ProcessId) -> Option<Vec<u8>> {
     world.app(id)?.0.iter().find_map(|event| match &event.fact {
-        Fact::Message { payload, .. } => Some(payload.to_vec()),
+        EventKind::Message { payload, .. } => Some(payload.to_vec()),
         _ => None,
     })
 }

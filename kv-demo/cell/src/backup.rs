@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use kv_config::terminal::{escape, escape_json};
-use kv_config::text_file::{self, BadText};
+use kv_config::text_file::{self, TextError};
 use rumormill_coord::backup::{ESTIMATE_HEADER, KEYS_HEADER, REDIS_KEYS_HEADER, VERSION, ending};
 use rumormill_coord::command::SessionId;
 use rumormill_coord::restore::{self, DataRestore, KeyContent, RestoreError, Restored};
@@ -224,21 +224,21 @@ fn read_text(path: &Path) -> Result<String, BackupError> {
     let text = if path.as_os_str() == "-" { read_input() } else { text_file::read(path, len_max) };
     text.map_err(|bad| {
         let source = match bad {
-            BadText::Unreadable(source) => source,
+            TextError::Unreadable(source) => source,
             bad => io::Error::other(bad),
         };
         BackupError::File { path: path.to_owned(), source }
     })
 }
 
-fn read_input() -> Result<String, BadText> {
+fn read_input() -> Result<String, TextError> {
     if io::stdin().is_terminal() {
         let advice = "standard input is a terminal: redirect it, or specify a file";
         return Err(io::Error::other(advice).into());
     }
     let mut bytes = Vec::new();
     if io::stdin().take(PIPED_LEN_MAX + 1).read_to_end(&mut bytes)? as u64 > PIPED_LEN_MAX {
-        return Err(BadText::TooLarge { max: PIPED_LEN_MAX });
+        return Err(TextError::TooLarge { max: PIPED_LEN_MAX });
     }
     text_file::decode(bytes)
 }

@@ -8,7 +8,7 @@ use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel, sync_channel};
 use std::thread::{Builder, JoinHandle};
 
 use bytes::Bytes;
-use kv_config::text_file::Plain;
+use kv_config::text_file::Utf8Reader;
 
 use crate::error::ChatError;
 use crate::history::LINE_LEN_MAX;
@@ -102,7 +102,7 @@ pub(crate) fn each(mut take: impl FnMut(Bytes) -> Result<(), ChatError>) -> Resu
 
 /// Splits an input into lines of at most [`LINE_LEN_MAX`] bytes.
 struct LineSplitter<R> {
-    input: BufReader<Plain<R>>,
+    input: BufReader<Utf8Reader<R>>,
     /// Beginning of the next line, left over from a long one.
     rest: Vec<u8>,
     /// Number of complete lines read.
@@ -114,7 +114,7 @@ struct LineSplitter<R> {
 impl<R: BufRead> LineSplitter<R> {
     fn new(input: R) -> Self {
         Self {
-            input: BufReader::new(Plain::new(input)),
+            input: BufReader::new(Utf8Reader::new(input)),
             rest: Vec::new(),
             ended: 0,
             first_invalid: None,

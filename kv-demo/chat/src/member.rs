@@ -7,7 +7,7 @@ use std::time::Duration;
 use kv_config::greeting::SilentSeeds;
 use kv_config::port_diagnosis::why_not_joined;
 use kv_config::terminal::escape;
-use rumormill::{Event, Fact, Instant, LEAVE_LIMIT, MemberState, Node, drain_limit};
+use rumormill::{Event, EventKind, Instant, LEAVE_LIMIT, MemberState, Node, drain_limit};
 use rumormill_group::multicast::{self, LeaveStatus};
 use rumormill_group::{MachineDriver, Peer};
 use rumormill_mio::{App, Ctl, NodeKey};
@@ -342,9 +342,9 @@ impl ChatMember {
         self.history.forget(members);
     }
 
-    fn report_event(&self, node: &Node, fact: &Fact) {
+    fn report_event(&self, node: &Node, fact: &EventKind) {
         match fact {
-            Fact::Joined { name, .. } => {
+            EventKind::Joined { name, .. } => {
                 let member = node.member(name.as_bytes());
                 let order = member.and_then(|member| self.tags.other_order(&member));
                 if let Some(order) = order {
@@ -358,14 +358,14 @@ impl ChatMember {
                     ));
                 }
             }
-            Fact::SeedFailed { seed, attempts: 1, reason, .. } => {
+            EventKind::SeedFailed { seed, attempts: 1, reason, .. } => {
                 let reason = why_not_joined(reason);
                 print_notice(format!("{seed} does not answer ({reason}); retrying"));
             }
-            Fact::StrangerRefused { from, reason } => print_notice(format!(
+            EventKind::StrangerRefused { from, reason } => print_notice(format!(
                 "{from} was refused: {reason}. Give both the same --label and --encrypt-key-file"
             )),
-            Fact::Conflict { name, existing, other } if *name == self.seat.own().name => {
+            EventKind::Conflict { name, existing, other } if *name == self.seat.own().name => {
                 let name = display_name(name.as_bytes());
                 print_notice(format!(
                     "{existing} and {other} are both called {name}: start one with another --name"

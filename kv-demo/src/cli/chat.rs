@@ -15,9 +15,9 @@ use kv_config::settings::Settings;
 use kv_config::terminal::tell;
 use kv_config::wire::{WireError, WireOptions};
 use kv_config::{Mode, Overrides, Preset, Seed, SeedAddr};
+use rumormill_group::driver::GROUP_LEN_MAX;
 use rumormill_group::multicast::Order;
 use rumormill_group::multicast::total::Way;
-use rumormill_group::seat::GROUP_LEN_MAX;
 use rumormill_sim::Ratio;
 
 use super::gossip_addr::{AddrLookup, GossipAddr, GossipAddrError};

@@ -14,7 +14,7 @@ use clap::error::ErrorKind;
 use kv_config::signals;
 use kv_config::terminal::escape;
 use kv_config::{RESP_PASSWORD, SeedAddr};
-use kv_import::{DatabaseChoice, Endpoint, Import, Intent, Missing, Outcome};
+use kv_import::{DatabaseChoice, Endpoint, Import, Intent, MissingKey, Outcome};
 
 use super::server::secret;
 use super::values;
@@ -204,7 +204,7 @@ impl ImportArgs {
         let (from, to) = (&self.from.addr, &self.to);
         let mut out = io::stdout().lock();
         writeln!(out, "{to} has {ours} keys, {from} has {theirs}")?;
-        for Missing { db, key, cause, .. } in missing.iter().take(NAMED_MAX) {
+        for MissingKey { db, key, cause, .. } in missing.iter().take(NAMED_MAX) {
             let key = escape(&String::from_utf8_lossy(key)).to_string();
             writeln!(out, "not taken over: {key} in database {db} ({cause})")?;
         }

@@ -3,7 +3,9 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-use rumormill::{Channel, Config, Event, Fact, Instant, MemberState, NodeName, Params, Verdict};
+use rumormill::{
+    Channel, Config, Event, EventKind, Instant, MemberState, NodeName, Params, Verdict,
+};
 
 use crate::network::{Latency, Network};
 use crate::process::{App, Ctl, ProcessId, Spawn};
@@ -53,21 +55,21 @@ impl Recorder {
 impl App for Recorder {
     fn on_event(&mut self, ctl: &mut Ctl<'_>, event: Event) {
         match event.fact {
-            Fact::Joined { name, .. } => self.joined.push(name),
-            Fact::Suspected { name, .. } => self.suspected.push(name),
-            Fact::Failed { name, .. } => self.failed.push(name),
-            Fact::Left { name, .. } => self.left.push(name),
-            Fact::Reaped { .. } => self.reaped += 1,
-            Fact::SeedFailed { .. } => self.seeds_failed += 1,
-            Fact::LeaveDone => self.has_left = true,
+            EventKind::Joined { name, .. } => self.joined.push(name),
+            EventKind::Suspected { name, .. } => self.suspected.push(name),
+            EventKind::Failed { name, .. } => self.failed.push(name),
+            EventKind::Left { name, .. } => self.left.push(name),
+            EventKind::Reaped { .. } => self.reaped += 1,
+            EventKind::SeedFailed { .. } => self.seeds_failed += 1,
+            EventKind::LeaveDone => self.has_left = true,
             // A broadcast may have padding after its number.
-            Fact::Rumor { payload, .. } => {
+            EventKind::Rumor { payload, .. } => {
                 self.record_broadcast(payload.get(..8).unwrap_or_default(), ctl.now());
             }
-            Fact::PeerState { channel: STATE, bytes, .. } => {
+            EventKind::PeerState { channel: STATE, bytes, .. } => {
                 self.record_broadcast(&bytes, ctl.now());
             }
-            Fact::AskJoin { ask, .. } | Fact::AskMerge { ask, .. } => {
+            EventKind::AskJoin { ask, .. } | EventKind::AskMerge { ask, .. } => {
                 if let Some(verdict) = self.policy {
                     ctl.act(|node, now| node.answer(now, ask, verdict));
                 }

@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use rumormill::{Channel, Config, Event, Fact, Mode};
+use rumormill::{Channel, Config, Event, EventKind, Mode};
 
 use super::cluster::{
     MS, Recorder, SECOND, STATE, all_see, among, broadcast, cluster, id, join, names, params, part,
@@ -288,7 +288,7 @@ impl Store {
 
 impl App for Store {
     fn on_event(&mut self, _: &mut Ctl<'_>, event: Event) {
-        if let Fact::PeerState { channel: STATE, bytes, .. } = event.fact {
+        if let EventKind::PeerState { channel: STATE, bytes, .. } = event.fact {
             self.merge(&bytes);
         }
     }

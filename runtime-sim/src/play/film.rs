@@ -7,7 +7,7 @@ use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-use rumormill::{Cause, Event, Fact, Instant, Node, NodeName, ShortId, TreeControl};
+use rumormill::{Cause, Event, EventKind, Instant, Node, NodeName, ShortId, TreeControl};
 
 use crate::process::ProcessId;
 use crate::world::{HEADERS_LEN, Watch};
@@ -348,14 +348,14 @@ impl Watch for Film {
 
     fn told(&mut self, at: Instant, id: ProcessId, _: &Node, event: &Event) {
         match &event.fact {
-            Fact::Rumor { id: message, hop, .. } if Some(message.short()) == self.message => {
+            EventKind::Rumor { id: message, hop, .. } if Some(message.short()) == self.message => {
                 let from = event.fact.via().and_then(member_at).unwrap_or_default();
                 self.heard(at, id.index(), from, hop.unwrap_or_default().into());
             }
-            Fact::Joined { addr, .. } => self.believes(at, id, member_at(*addr), ALIVE),
-            Fact::Recovered { name, .. } => self.believes(at, id, member(name), ALIVE),
-            Fact::Suspected { name, .. } => self.believes(at, id, member(name), SUSPECT),
-            Fact::Failed { addr, .. } => self.believes(at, id, member_at(*addr), DEAD),
+            EventKind::Joined { addr, .. } => self.believes(at, id, member_at(*addr), ALIVE),
+            EventKind::Recovered { name, .. } => self.believes(at, id, member(name), ALIVE),
+            EventKind::Suspected { name, .. } => self.believes(at, id, member(name), SUSPECT),
+            EventKind::Failed { addr, .. } => self.believes(at, id, member_at(*addr), DEAD),
             _ => {}
         }
     }

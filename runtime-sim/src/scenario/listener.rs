@@ -6,7 +6,7 @@
 use core::hash::Hasher as _;
 use std::collections::{BTreeMap, BTreeSet};
 
-use rumormill::{Channel, Event, Fact};
+use rumormill::{Channel, Event, EventKind};
 use siphasher::sip::SipHasher13;
 
 use super::NODES_DRAWN_MAX;
@@ -132,11 +132,11 @@ impl Listener {
 impl App for Listener {
     fn on_event(&mut self, _: &mut Ctl<'_>, event: Event) {
         match event.fact {
-            Fact::Rumor { channel: BULK_CHANNEL, payload, .. } => self.receive_bulk(&payload),
-            Fact::Rumor { payload, .. } | Fact::Message { payload, .. } => {
+            EventKind::Rumor { channel: BULK_CHANNEL, payload, .. } => self.receive_bulk(&payload),
+            EventKind::Rumor { payload, .. } | EventKind::Message { payload, .. } => {
                 self.receive_one(&payload);
             }
-            Fact::PeerState { channel: CHANNEL, bytes, .. } => self.receive_state(&bytes),
+            EventKind::PeerState { channel: CHANNEL, bytes, .. } => self.receive_state(&bytes),
             _ => {}
         }
     }

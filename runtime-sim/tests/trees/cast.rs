@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use rumormill::{
-    Cause, Channel, Config, Event, Fact, Instant, MemberState, Mode, Node, NodeName, Params,
+    Cause, Channel, Config, Event, EventKind, Instant, MemberState, Mode, Node, NodeName, Params,
     ShortId, Stats,
 };
 use rumormill_sim::chance::Part;
@@ -144,7 +144,7 @@ impl Watch for Log {
 
     fn told(&mut self, at: Instant, id: ProcessId, node: &Node, event: &Event) {
         match &event.fact {
-            Fact::Rumor { payload, .. } => {
+            EventKind::Rumor { payload, .. } => {
                 if let Some(number) = payload.first_chunk() {
                     let number = u64::from_be_bytes(*number) as usize;
                     self.payloads.entry(number).or_default().insert(payload.to_vec());
@@ -152,13 +152,13 @@ impl Watch for Log {
                     self.hear(id, number, Receipt { at, from: event.fact.via() });
                 }
             }
-            Fact::OverlayDegraded { lost, .. } => self.degraded.push((id, lost.clone())),
-            Fact::RumorsMissed { origin, count, .. } => {
+            EventKind::OverlayDegraded { lost, .. } => self.degraded.push((id, lost.clone())),
+            EventKind::RumorsMissed { origin, count, .. } => {
                 *self.missed.entry((id, origin.clone())).or_default() += count;
             }
-            Fact::RumorsExpired { count, .. } => self.expired += count,
-            Fact::LeaveDone => drop(self.finished.insert(id)),
-            Fact::Suspected { .. } => self.suspicions += 1,
+            EventKind::RumorsExpired { count, .. } => self.expired += count,
+            EventKind::LeaveDone => drop(self.finished.insert(id)),
+            EventKind::Suspected { .. } => self.suspicions += 1,
             _ => {}
         }
         self.checker.told(at, id, node, event);

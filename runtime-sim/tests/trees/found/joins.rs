@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::ops::Range;
 
-use rumormill::{Channel, Config, Datagram, Event, Fact, Instant, Mode, Params, ShortId};
+use rumormill::{Channel, Config, Datagram, Event, EventKind, Instant, Mode, Params, ShortId};
 use rumormill_sim::{App, Ctl, ProcessId, Spawn, World};
 
 use super::super::cast::{MS, REPAIR, SECOND, addr, id, network};
@@ -27,7 +27,7 @@ struct Ear {
 
 impl App for Ear {
     fn on_event(&mut self, _: &mut Ctl<'_>, event: Event) {
-        if let Fact::Rumor { payload, .. } = event.fact {
+        if let EventKind::Rumor { payload, .. } = event.fact {
             let number = u64::from_be_bytes(*payload.first_chunk().unwrap());
             assert!(self.heard.insert(number as usize), "it is heard once");
         }

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use rumormill::wire::META_LEN_MAX;
 use rumormill::wire::tags::write_tags;
-use rumormill::{BootEpoch, Fact, Member, MemberState, NodeName, Sender};
+use rumormill::{BootEpoch, EventKind, Member, MemberState, NodeName, Sender};
 use rumormill_host::throttle::Throttle;
 use rumormill_host::uptime;
 use rumormill_redis::data::Memory;
@@ -284,14 +284,16 @@ pub(super) async fn report_name_conflicts(mut events: Events, is_name_taken: Arc
     let mut throttle = Throttle::new();
     while let Some(event) = events.next().await {
         match event.fact {
-            Fact::NameTaken { by } => {
+            EventKind::NameTaken { by } => {
                 is_name_taken.store(true, Ordering::Relaxed);
                 tracing::error!(
                     "this server's name is taken by the member at {by}, so it cannot become part of a cell: start it with \
                      another --name"
                 );
             }
-            Fact::Conflict { name, existing, other } if throttle.pass(Instant::now()).is_some() => {
+            EventKind::Conflict { name, existing, other }
+                if throttle.pass(Instant::now()).is_some() =>
+            {
                 tracing::warn!(
                     %name, %existing, %other,
                     "two members use the same name: give one of them another --name, unless one has just moved"
@@ -305,8 +307,11 @@ pub(super) async fn report_name_conflicts(mut events: Events, is_name_taken: Arc
 /// Passes the uptimes that new nodes report to the main loop, until the server stops.
 pub(super) async fn forward_uptimes(mut events: Events, inputs: mpsc::WeakSender<Input>) {
     while let Some(event) = events.next().await {
-        if let Fact::Message {
-            from: Sender::Member(node), channel: uptime::CHANNEL, payload, ..
+        if let EventKind::Message {
+            from: Sender::Member(node),
+            channel: uptime::CHANNEL,
+            payload,
+            ..
         } = event.fact
             && let Some(uptime) = uptime::decode(&payload)
             && let Some(inputs) = inputs.upgrade()

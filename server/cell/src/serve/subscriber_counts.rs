@@ -8,7 +8,7 @@ use core::time::Duration;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use rumormill::{Channel, Delivery, Fact, NodeName};
+use rumormill::{Channel, Delivery, EventKind, NodeName};
 use rumormill_redis::topics::{CountReporter, Counts, NAME_LEN_MAX, Topic, TopicKind, Topics};
 use rumormill_tokio::Cluster;
 use tokio::time::interval;
@@ -113,7 +113,7 @@ pub(super) async fn exchange(cluster: Cluster, pubsub: Weak<PubSub>) {
         };
         let Some(pubsub) = pubsub.upgrade() else { return };
         match event {
-            Some(Fact::Message { channel: CHANNEL, payload, .. }) => {
+            Some(EventKind::Message { channel: CHANNEL, payload, .. }) => {
                 if let Ok(report) = from_bytes::<SubscriberReport>(&payload, "listeners") {
                     let (server, at_ms) = (report.server.clone(), report.at_ms);
                     pubsub.topics().elsewhere.hear(server, at_ms, report.counts());

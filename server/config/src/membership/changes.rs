@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 
 use rumormill::wire::tags::Advert;
-use rumormill::{Fact, Member, NodeName, Reach};
+use rumormill::{EventKind, Member, NodeName, Reach};
 
 use crate::answers::{Change, ChangeKind};
 use crate::names::text;
@@ -27,7 +27,7 @@ impl ChangeLog {
     pub fn record(
         &mut self,
         at_ms: u64,
-        fact: &Fact,
+        fact: &EventKind,
         own: &NodeName,
         member: Option<&Member<'_>>,
     ) -> Option<&Change> {
@@ -88,17 +88,17 @@ impl ChangeLog {
 
 /// Returns the member that an event is about.
 #[must_use]
-pub const fn subject(fact: &Fact) -> Option<&NodeName> {
+pub const fn subject(fact: &EventKind) -> Option<&NodeName> {
     match fact {
-        Fact::Joined { name, .. }
-        | Fact::Updated { name, .. }
-        | Fact::Restarted { name, .. }
-        | Fact::Suspected { name, .. }
-        | Fact::Recovered { name, .. }
-        | Fact::ReachChanged { name, .. }
-        | Fact::Failed { name, .. }
-        | Fact::Left { name, .. }
-        | Fact::Reaped { name } => Some(name),
+        EventKind::Joined { name, .. }
+        | EventKind::Updated { name, .. }
+        | EventKind::Restarted { name, .. }
+        | EventKind::Suspected { name, .. }
+        | EventKind::Recovered { name, .. }
+        | EventKind::ReachChanged { name, .. }
+        | EventKind::Failed { name, .. }
+        | EventKind::Left { name, .. }
+        | EventKind::Reaped { name } => Some(name),
         _ => None,
     }
 }
@@ -113,19 +113,19 @@ fn describe_update(before: &[u8], after: &[u8]) -> String {
     }
 }
 
-fn describe(fact: &Fact, own: &NodeName) -> Option<(ChangeKind, String, String)> {
+fn describe(fact: &EventKind, own: &NodeName) -> Option<(ChangeKind, String, String)> {
     let (what, member, cause) = match fact {
-        Fact::Joined { name, addr, .. } => {
+        EventKind::Joined { name, addr, .. } => {
             let cause = if name == own { "this node has started" } else { "it is alive" };
             (ChangeKind::Joined, text(name), format!("{cause}, at {addr}"))
         }
-        Fact::Updated { name, before, meta } => {
+        EventKind::Updated { name, before, meta } => {
             (ChangeKind::Updated, text(name), describe_update(before, meta))
         }
-        Fact::Restarted { name, .. } => {
+        EventKind::Restarted { name, .. } => {
             (ChangeKind::Restarted, text(name), "its boot epoch changed".to_owned())
         }
-        Fact::Suspected { name, accuser, incarnation } => {
+        EventKind::Suspected { name, accuser, incarnation } => {
             let cause = if accuser == own {
                 "it answered none of this node's probes, direct or through others".to_owned()
             } else {
@@ -133,28 +133,28 @@ fn describe(fact: &Fact, own: &NodeName) -> Option<(ChangeKind, String, String)>
             };
             (ChangeKind::Suspected, text(name), format!("{cause} (incarnation {incarnation})"))
         }
-        Fact::Recovered { name, incarnation } => {
+        EventKind::Recovered { name, incarnation } => {
             let cause = format!("it refuted the suspicion with incarnation {incarnation}");
             (ChangeKind::Recovered, text(name), cause)
         }
-        Fact::ReachChanged { name, reach } => {
+        EventKind::ReachChanged { name, reach } => {
             let cause = format!("{reach} get through to it from this node{}", reach_hint(*reach));
             (ChangeKind::Reach, text(name), cause)
         }
-        Fact::Failed { name, accusers, .. } => {
+        EventKind::Failed { name, accusers, .. } => {
             (ChangeKind::Failed, text(name), describe_failure(accusers))
         }
-        Fact::Left { name, .. } => {
+        EventKind::Left { name, .. } => {
             (ChangeKind::Left, text(name), "it sent a leave message".to_owned())
         }
-        Fact::Reaped { name } => {
+        EventKind::Reaped { name } => {
             (ChangeKind::Reaped, text(name), "it has been dead or left for a long time".to_owned())
         }
-        Fact::Conflict { name, existing, other } => {
+        EventKind::Conflict { name, existing, other } => {
             (ChangeKind::Conflict, text(name), describe_conflict(*existing, *other))
         }
-        Fact::NameTaken { by } => (ChangeKind::Conflict, text(own), describe_name_taken(*by)),
-        Fact::Refuted { accuser, incarnation } => {
+        EventKind::NameTaken { by } => (ChangeKind::Conflict, text(own), describe_name_taken(*by)),
+        EventKind::Refuted { accuser, incarnation } => {
             let why = match accuser {
                 // The accuser is the local node after a leave message, and after an entry of a peer's member list.
                 Some(accuser) if accuser == own => {
@@ -166,19 +166,19 @@ fn describe(fact: &Fact, own: &NodeName) -> Option<(ChangeKind, String, String)>
             let cause = format!("{why}; it answered with incarnation {incarnation}");
             (ChangeKind::Refuted, text(own), cause)
         }
-        Fact::SeedReached { seed } => {
+        EventKind::SeedReached { seed } => {
             (ChangeKind::SeedReached, seed.to_string(), "it answered".to_owned())
         }
-        Fact::SeedFailed { seed, attempts, retry_after, reason } => {
+        EventKind::SeedFailed { seed, attempts, retry_after, reason } => {
             let pause = retry_after.as_secs_f32();
             let reason = why_not_joined(reason);
             let cause = format!("{reason} (attempt {attempts}); next one in {pause:.1} s");
             (ChangeKind::SeedFailed, seed.to_string(), cause)
         }
-        Fact::OverlayDegraded { lost, beyond } => {
+        EventKind::OverlayDegraded { lost, beyond } => {
             (ChangeKind::Degraded, text(own), describe_degraded(lost, beyond.as_ref()))
         }
-        Fact::Resync { dropped } => {
+        EventKind::Resync { dropped } => {
             (ChangeKind::Resync, text(own), format!("{dropped} changes were lost"))
         }
         _ => return None,
@@ -241,7 +241,7 @@ mod tests {
     #[test]
     fn a_failure_names_its_accusers() {
         let (own, victim) = (name("a"), name("v"));
-        let fact = Fact::Failed {
+        let fact = EventKind::Failed {
             name: victim.clone(),
             addr: "127.0.0.1:1".parse().unwrap(),
             reported_by: own.clone(),
@@ -253,7 +253,7 @@ mod tests {
 
     #[test]
     fn a_blocked_transport_is_reported_with_likely_causes() {
-        let fact = Fact::ReachChanged { name: name("v"), reach: Reach::StreamsOnly };
+        let fact = EventKind::ReachChanged { name: name("v"), reach: Reach::StreamsOnly };
         let (what, member, cause) = describe(&fact, &name("a")).unwrap();
         assert_eq!((what.name(), &*member), ("reach", "v"));
         assert!(cause.starts_with("streams only get through to it from this node: "), "{cause}");
@@ -263,7 +263,7 @@ mod tests {
     #[test]
     fn a_node_does_not_accuse_itself() {
         let cause = |accuser: Option<&str>| {
-            let fact = Fact::Refuted {
+            let fact = EventKind::Refuted {
                 accuser: accuser.map(name),
                 incarnation: rumormill::Incarnation(7),
             };
@@ -278,7 +278,8 @@ mod tests {
     fn name_conflicts_are_remembered_for_a_while() {
         let (mut log, addr) = (ChangeLog::default(), |port| ([127, 0, 0, 1], port).into());
         for (at, port) in [(1_000, 2), (5_000, 3)] {
-            let fact = Fact::Conflict { name: name("v"), existing: addr(1), other: addr(port) };
+            let fact =
+                EventKind::Conflict { name: name("v"), existing: addr(1), other: addr(port) };
             log.record(at, &fact, &name("a"), None);
         }
         let conflicts = log.conflicts(12_000, 11_000);
@@ -290,19 +291,19 @@ mod tests {
     #[test]
     fn a_broken_overlay_is_reported_with_the_lost_links() {
         let lost = vec!["127.0.0.1:7".parse().unwrap(), "127.0.0.1:8".parse().unwrap()];
-        let fact = Fact::OverlayDegraded { lost: lost.clone(), beyond: Some(name("v")) };
+        let fact = EventKind::OverlayDegraded { lost: lost.clone(), beyond: Some(name("v")) };
         let (what, member, cause) = describe(&fact, &name("a")).unwrap();
         assert_eq!((what.name(), &*member), ("degraded", "a"));
         let expected = "the list has fallen apart: 127.0.0.1:7, 127.0.0.1:8 cannot be reached";
         assert_eq!(cause, format!("{expected}, and news came from v instead"));
-        let alone = Fact::OverlayDegraded { lost, beyond: None };
+        let alone = EventKind::OverlayDegraded { lost, beyond: None };
         assert_eq!(describe(&alone, &name("a")).unwrap().2, expected);
     }
 
     #[test]
     fn the_log_keeps_the_latest_and_numbers_all() {
         let mut log = ChangeLog::default();
-        let fact = Fact::Left { name: name("v"), addr: "127.0.0.1:1".parse().unwrap() };
+        let fact = EventKind::Left { name: name("v"), addr: "127.0.0.1:1".parse().unwrap() };
         for _ in 0..CHANGES_MAX + 5 {
             log.record(7, &fact, &name("a"), None);
         }
@@ -313,6 +314,6 @@ mod tests {
             log.since(last - 2).iter().map(|c| c.number).collect::<Vec<_>>(),
             [last - 1, last]
         );
-        assert!(log.record(7, &Fact::LeaveDone, &name("a"), None).is_none());
+        assert!(log.record(7, &EventKind::LeaveDone, &name("a"), None).is_none());
     }
 }

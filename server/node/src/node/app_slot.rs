@@ -6,7 +6,7 @@ use std::sync::mpsc::SyncSender;
 use kv_config::answers::HostFault;
 use kv_node_shared::{Observer, wall};
 use mio::Token;
-use rumormill::{Datagram, Event, Fact, Instant};
+use rumormill::{Datagram, Event, EventKind, Instant};
 use rumormill_mio::{App, Ctl, Handle, LookupJob, NodeKey, receives, source_towards, spawn_lookup};
 
 use super::app::KvApp;
@@ -97,11 +97,11 @@ impl App for AppSlot {
     fn on_event(&mut self, ctl: &mut Ctl<'_>, key: NodeKey, event: Event) {
         let Some(RunningApp { app, http_state, .. }) = self.0.as_deref_mut() else { return };
         match &event.fact {
-            Fact::AskKeyChange { ask, from, change } => {
+            EventKind::AskKeyChange { ask, from, change } => {
                 tracing::info!(agent = %from, "key change requested by a Serf agent");
                 change_keys(http_state.clone(), *ask, change);
             }
-            Fact::LeaveDone => ctl.stop(),
+            EventKind::LeaveDone => ctl.stop(),
             _ => {}
         }
         ctl.call(key, |node, now| app.on_event(node, real_time(now), event));

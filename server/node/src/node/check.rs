@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 
+use kv_config::Overrides;
 use kv_config::keys::Fingerprint;
 use kv_config::server_options::ServerOptions;
 use kv_config::tag::Tag;
 use kv_config::terminal::{escape, escape_json};
-use kv_config::wire::WireWishes;
-use kv_config::{NodeWishes, Overrides};
+use kv_config::wire::WireOptions;
 use rumormill::{BootEpoch, Identity, Incarnation, Instant, NodeName, Params};
 use rumormill_mio::{NodeOptions, Runtime, StartError};
 use serde::Serialize;
@@ -34,7 +34,7 @@ struct Defaults {
     overrides: Overrides,
     dns_server: Option<String>,
     #[serde(flatten)]
-    wire: WireWishes,
+    wire: WireOptions,
 }
 
 #[derive(Serialize)]
@@ -47,7 +47,7 @@ struct Node {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     neighbors: Vec<String>,
     #[serde(flatten)]
-    own: NodeWishes,
+    own: kv_config::NodeOptions,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     tags: BTreeMap<String, String>,
 }

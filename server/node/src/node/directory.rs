@@ -14,7 +14,7 @@ use kv_catalog::{Catalog, CatalogBuilder, Host, Record, Service};
 use kv_config::member_role::is_node;
 use kv_config::names;
 use kv_config::tag::tags_of;
-use rumormill::{Channel, Delivery, Event, Fact, Instant, Member, Node, NodeName, SendError};
+use rumormill::{Channel, Delivery, Event, EventKind, Instant, Member, Node, NodeName, SendError};
 use rumormill_host::throttle::Throttle;
 use tokio::sync::watch;
 
@@ -132,21 +132,21 @@ impl Directory {
 
     pub(super) fn on_event(&mut self, now: Instant, event: &Event) {
         let (payload, by_stream) = match &event.fact {
-            Fact::Rumor { channel: SERVICES, payload, .. } => (payload, false),
-            Fact::Message { channel: SERVICES, payload, delivery, .. } => {
+            EventKind::Rumor { channel: SERVICES, payload, .. } => (payload, false),
+            EventKind::Message { channel: SERVICES, payload, delivery, .. } => {
                 (payload, *delivery == Delivery::Reliable)
             }
-            Fact::Message { channel: INDEXES, payload, .. } => {
+            EventKind::Message { channel: INDEXES, payload, .. } => {
                 return self.index_messages.push(payload.clone());
             }
-            Fact::Joined { .. }
-            | Fact::Updated { .. }
-            | Fact::Restarted { .. }
-            | Fact::Failed { .. }
-            | Fact::Left { .. }
-            | Fact::Excluded { .. }
-            | Fact::Readmitted { .. }
-            | Fact::Resync { .. } => {
+            EventKind::Joined { .. }
+            | EventKind::Updated { .. }
+            | EventKind::Restarted { .. }
+            | EventKind::Failed { .. }
+            | EventKind::Left { .. }
+            | EventKind::Excluded { .. }
+            | EventKind::Readmitted { .. }
+            | EventKind::Resync { .. } => {
                 self.is_membership_new = true;
                 return;
             }

@@ -16,7 +16,7 @@ use kv_config::member_role::is_node;
 use kv_store::driver::{Handoff, Holders, LargeRumorLimiter, ReplicaDriver};
 use kv_store::plain::{Entry, Version};
 use kv_store::{Limits, Origin, Replica, SetOptions, Store, WireError, WriteReceipt};
-use rumormill::{Channel, Event, Fact, Instant, Member, Node, NodeName, RumorId};
+use rumormill::{Channel, Event, EventKind, Instant, Member, Node, NodeName, RumorId};
 use rumormill_host::metrics::Metrics;
 use rumormill_host::throttle::Throttle;
 
@@ -305,42 +305,44 @@ impl StoreService {
         self.handoff.on_event(time.now, STORE, &event.fact);
         self.note_absence(time.now, &event.fact);
         match &event.fact {
-            Fact::Rumor { channel: Channel::BARE, payload, .. }
-            | Fact::Message { channel: Channel::BARE, payload, .. } => {
+            EventKind::Rumor { channel: Channel::BARE, payload, .. }
+            | EventKind::Message { channel: Channel::BARE, payload, .. } => {
                 let result =
                     thesis_sync::apply_message(self.replica.store_mut(), time.into(), payload);
                 self.warn_on_error(result);
             }
-            Fact::Rumor { .. } | Fact::Message { .. } => {
+            EventKind::Rumor { .. } | EventKind::Message { .. } => {
                 // The driver skips other channels, which belong to Pub/Sub, elections and other programs.
                 if let Some(result) = self.driver.on_event(&mut self.replica, time.into(), event) {
                     self.warn_on_error(result.map_err(|error| error.to_string()));
                 }
             }
-            Fact::PeerState { channel: STORE, bytes, .. } => {
+            EventKind::PeerState { channel: STORE, bytes, .. } => {
                 let result = thesis_sync::apply_state(self.replica.store_mut(), time.into(), bytes);
                 self.warn_on_error(result);
             }
             // A server of a cell sets its role tag after it has joined, hence `Updated`.
-            Fact::Joined { .. }
-            | Fact::Updated { .. }
-            | Fact::Restarted { .. }
-            | Fact::Failed { .. }
-            | Fact::Left { .. }
-            | Fact::Resync { .. } => self.is_membership_new = true,
+            EventKind::Joined { .. }
+            | EventKind::Updated { .. }
+            | EventKind::Restarted { .. }
+            | EventKind::Failed { .. }
+            | EventKind::Left { .. }
+            | EventKind::Resync { .. } => self.is_membership_new = true,
             _ => {}
         }
     }
 
-    fn note_absence(&mut self, now: Instant, fact: &Fact) {
+    fn note_absence(&mut self, now: Instant, fact: &EventKind) {
         match fact {
             // The replica lists only the members that have a store, and has not heard of this failure yet.
-            Fact::Failed { name, .. }
+            EventKind::Failed { name, .. }
                 if self.acks().any(|(member, _)| member == name.as_bytes()) =>
             {
                 self.absences.on_failed(now, name);
             }
-            Fact::Joined { name, .. } | Fact::Left { name, .. } => self.absences.end(name),
+            EventKind::Joined { name, .. } | EventKind::Left { name, .. } => {
+                self.absences.end(name)
+            }
             _ => {}
         }
     }

@@ -16,7 +16,7 @@ use kv_config::secret::Password;
 use kv_store::{Now, Replica};
 use mio::net::{TcpListener, TcpStream};
 use mio::{Interest, Token};
-use rumormill::{Fact, Instant};
+use rumormill::{EventKind, Instant};
 use rumormill_host::access::Access;
 use rumormill_host::client_memory::ClientMemory;
 use rumormill_host::file_limit;
@@ -451,13 +451,13 @@ impl Clients {
     }
 
     /// Handles the events of the Pub/Sub channel. A payload from another node is delivered at the end of the turn.
-    pub(crate) fn on_event(&mut self, fact: &Fact) {
+    pub(crate) fn on_event(&mut self, fact: &EventKind) {
         match fact {
-            Fact::Rumor { channel: PUBLISHED, payload, .. }
-            | Fact::Message { channel: PUBLISHED, payload, .. } => {
+            EventKind::Rumor { channel: PUBLISHED, payload, .. }
+            | EventKind::Message { channel: PUBLISHED, payload, .. } => {
                 self.remote_payloads.push(payload.clone());
             }
-            Fact::MessageFailed { channel: PUBLISHED, to, payload, reason, .. } => {
+            EventKind::MessageFailed { channel: PUBLISHED, to, payload, reason, .. } => {
                 self.shared.outbox.on_message_failed(to, payload, *reason);
             }
             _ => {}

@@ -14,7 +14,7 @@ use kv_config::Seed;
 use kv_config::answers::{
     AddressView, JOIN_WAIT_MAX_MS, JoinOutcome, JoinView, LEAVE_LOSSES, OPERATOR, SeedView,
 };
-use kv_config::resolve::{Addresses, Found};
+use kv_config::resolve::{Addresses, LookupResult};
 use rumormill::SEEDS_MAX;
 use rumormill_host::guard::{client_addr, is_asked_by_address};
 
@@ -145,7 +145,7 @@ fn seeds(params: &QueryParams) -> Result<Vec<Seed>, HttpError> {
         .collect()
 }
 
-fn seed_view(seed: &Seed, found: Found, reached: &[(SocketAddr, JoinOutcome)]) -> SeedView {
+fn seed_view(seed: &Seed, found: LookupResult, reached: &[(SocketAddr, JoinOutcome)]) -> SeedView {
     let outcome = |addr: SocketAddr| {
         let (_, reached) = reached.iter().find(|(reached, _)| *reached == addr)?;
         Some(AddressView { addr, reached: reached.clone() })

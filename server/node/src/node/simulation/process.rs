@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use kv_config::answers::HostFault;
-use rumormill::{Event, Fact, Instant, NodeName};
+use rumormill::{Event, EventKind, Instant, NodeName};
 use rumormill_mio::LookupJob;
 use rumormill_sim::{App, Ctl};
 
@@ -65,10 +65,10 @@ impl Process {
 impl App for Process {
     fn on_event(&mut self, ctl: &mut Ctl<'_>, event: Event) {
         let Some(app) = &mut self.app else { return };
-        if let Fact::Message { channel: INVITATIONS, payload, .. } = &event.fact {
+        if let EventKind::Message { channel: INVITATIONS, payload, .. } = &event.fact {
             self.last_inviter = decode_report(payload);
         }
-        let has_left = matches!(event.fact, Fact::LeaveDone);
+        let has_left = matches!(event.fact, EventKind::LeaveDone);
         ctl.call(|node, now| app.on_event(node, virtual_time(now), event));
         if has_left {
             // Dropping the application passes its last changes to the disk.

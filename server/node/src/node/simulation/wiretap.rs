@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use rumormill::{Event, Fact, Instant, Node};
+use rumormill::{Event, EventKind, Instant, Node};
 use rumormill_sim::ProcessId;
 use rumormill_sim::world::Watch;
 
@@ -24,7 +24,7 @@ impl Watch for Wiretap {
     // The simulator also delivers connections that their callers have long given up, so only a refused request counts.
     // A request that is served shows in the member lists instead.
     fn told(&mut self, _: Instant, id: ProcessId, _: &Node, event: &Event) {
-        if let Fact::StrangerRefused { from, .. } = event.fact {
+        if let EventKind::StrangerRefused { from, .. } = event.fact {
             self.0.push((from.ip(), id, Transport::Tcp));
         }
     }
