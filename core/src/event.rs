@@ -37,6 +37,16 @@ pub struct Event {
     pub fact: EventKind,
 }
 
+impl Event {
+    /// Returns the kind of the event, with its details.
+    ///
+    /// To take a payload or a name without cloning it, match on the field [`fact`](Self::fact) instead.
+    #[must_use]
+    pub const fn kind(&self) -> &EventKind {
+        &self.fact
+    }
+}
+
 /// Kind of an [`Event`], with its details.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -272,7 +282,7 @@ pub enum EventKind {
     /// const GREETINGS: Channel = Channel(1);
     ///
     /// fn on_event(event: &Event) {
-    ///     if let EventKind::Rumor { id, channel: GREETINGS, payload, .. } = &event.fact {
+    ///     if let EventKind::Rumor { id, channel: GREETINGS, payload, .. } = event.kind() {
     ///         println!("{:?} says {}", id.origin(), payload.escape_ascii());
     ///     }
     /// }

@@ -19,7 +19,7 @@ impl App for Greeter {
 
     fn on_event(&mut self, ctl: &mut Ctl<'_>, node: NodeKey, event: Event) {
         let own_name = ctl.node(node).local().name.clone();
-        match event.fact {
+        match event.kind() {
             EventKind::Joined { name, addr, .. } => println!("{own_name}: {name} is at {addr}"),
             EventKind::SeedReached { seed } => {
                 println!("{own_name}: {seed} answered, sending a broadcast");

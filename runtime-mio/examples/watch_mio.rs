@@ -11,7 +11,7 @@ use rumormill_mio::{Ctl, NodeKey, NodeOptions, Runtime};
 fn main() -> Result<(), Box<dyn Error>> {
     let mut args = env::args().skip(1);
     let (name, addr) = args.next().zip(args.next()).ok_or("usage: NAME ADDR [SEED]...")?;
-    let on_event = |ctl: &mut Ctl<'_>, me: NodeKey, event: Event| match event.fact {
+    let on_event = |ctl: &mut Ctl<'_>, me: NodeKey, event: Event| match event.kind() {
         EventKind::SeedReached { .. } => {
             let sent = ctl.call(me, |node, now| node.broadcast(now, Channel(1), b"hello"));
             sent.map_or_else(|error| eprintln!("{error}"), drop);

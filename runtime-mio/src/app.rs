@@ -24,7 +24,7 @@ use crate::poller::{NodeKey, Target};
 /// use rumormill_mio::{Ctl, NodeKey, Runtime};
 ///
 /// let (runtime, handle) = Runtime::new(|_: &mut Ctl<'_>, _: NodeKey, event: Event| {
-///     if let EventKind::Joined { name, addr, .. } = event.fact {
+///     if let EventKind::Joined { name, addr, .. } = event.kind() {
 ///         println!("{name} is at {addr}");
 ///     }
 /// })?;
@@ -196,7 +196,7 @@ impl Ctl<'_> {
     /// use rumormill_mio::{Ctl, NodeKey};
     ///
     /// fn on_event(ctl: &mut Ctl<'_>, node: NodeKey, event: Event) {
-    ///     if matches!(event.fact, EventKind::LeaveDone) {
+    ///     if matches!(event.kind(), EventKind::LeaveDone) {
     ///         ctl.remove(node);
     ///     }
     /// }

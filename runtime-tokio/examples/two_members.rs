@@ -16,7 +16,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     bob.join(&[ada.local_addr()]).await?;
     bob.broadcast(GREETINGS, b"hello").await?;
     while let Some(event) = events.next().await {
-        if let EventKind::Rumor { payload, .. } = event.fact {
+        if let EventKind::Rumor { payload, .. } = event.kind() {
             println!("ada received {payload:?}");
             break;
         }

@@ -80,7 +80,7 @@ mod unix {
         bob.join(&[ada.local_addr()]).await?;
         bob.broadcast(Channel(1), b"hello").await?;
         while let Some(event) = events.next().await {
-            if let EventKind::Rumor { payload, .. } = event.fact {
+            if let EventKind::Rumor { payload, .. } = event.kind() {
                 println!("ada received: {}", payload.escape_ascii());
                 break;
             }

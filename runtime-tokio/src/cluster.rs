@@ -255,7 +255,7 @@ impl Cluster {
     /// # async fn listen(cluster: rumormill_tokio::Cluster) {
     /// let mut events = cluster.events();
     /// while let Some(event) = events.next().await {
-    ///     match &event.fact {
+    ///     match event.kind() {
     ///         EventKind::Rumor { id, channel: GREETINGS, payload, .. } => {
     ///             println!("{:?} says {}", id.origin(), payload.escape_ascii());
     ///         }

@@ -15,7 +15,7 @@ impl Cluster {
     /// # async fn work(cluster: rumormill_tokio::Cluster) {
     /// let mut events = cluster.events();
     /// while let Some(event) = events.next().await {
-    ///     if let EventKind::Rumor { id, payload, .. } = &event.fact
+    ///     if let EventKind::Rumor { id, payload, .. } = event.kind()
     ///         && !cluster.is_replayed(id)
     ///     {
     ///         println!("running {}", payload.escape_ascii());

@@ -83,7 +83,7 @@ impl Node {
     /// use rumormill::{Event, EventKind, Node};
     ///
     /// fn on_event(node: &Node, event: &Event) {
-    ///     if let EventKind::Rumor { id, payload, .. } = &event.fact
+    ///     if let EventKind::Rumor { id, payload, .. } = event.kind()
     ///         && !node.is_replayed(id)
     ///     {
     ///         println!("running {}", payload.escape_ascii());

@@ -66,8 +66,8 @@ impl Node {
     ///
     ///     /// Returns a job that another worker can take without running it twice.
     ///     fn on_event(&mut self, event: &Event) -> Option<u64> {
-    ///         match event.fact {
-    ///             EventKind::MessageFailed { id, may_have_arrived: false, .. } => self.0.remove(&id),
+    ///         match event.kind() {
+    ///             EventKind::MessageFailed { id, may_have_arrived: false, .. } => self.0.remove(id),
     ///             _ => None,
     ///         }
     ///     }

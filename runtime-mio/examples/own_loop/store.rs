@@ -107,7 +107,7 @@ impl App for StoreApp {
         if let Some(Err(error)) = self.driver.on_event(&mut self.replica, time, &event) {
             eprintln!("a member sent an invalid message: {error}");
         }
-        self.handoff.on_event(ctl.now(), CHANNEL, &event.fact);
+        self.handoff.on_event(ctl.now(), CHANNEL, event.kind());
         match event.fact {
             EventKind::Joined { name, .. } => println!("{name} has joined"),
             EventKind::Left { name, .. } => println!("{name} has left"),

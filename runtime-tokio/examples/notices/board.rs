@@ -30,7 +30,7 @@ impl Board {
 
     /// Handles notes of other members: broadcasts, and the whole board of a member that this one has just met.
     pub(crate) fn on_event(&mut self, node: &mut Node, event: &Event) {
-        match &event.fact {
+        match event.kind() {
             EventKind::Rumor { channel: NOTES, payload, .. } => self.merge(node, payload),
             EventKind::PeerState { channel: NOTES, bytes, .. } => self.merge(node, bytes),
             _ => {}

@@ -28,7 +28,7 @@ async fn main() -> Result<()> {
     bob.join(&[ada.local_addr()]).await?;
     bob.broadcast(Channel(1), b"hello").await?;
     while let Some(event) = events.next().await {
-        if let EventKind::Rumor { payload, .. } = event.fact {
+        if let EventKind::Rumor { payload, .. } = event.kind() {
             println!("ada received: {}", payload.escape_ascii());
             break;
         }
