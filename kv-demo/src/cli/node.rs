@@ -494,10 +494,10 @@ pub(crate) mod tests {
             let line = format!("{node} {flags}");
             let (first, text) = (setup(&line), check(&line).unwrap());
             let name = first.name.clone().unwrap_or_else(|| "this".to_owned());
-            let path = std::env::temp_dir().join(format!("kv-demo-check-{}", std::process::id()));
+            let directory = tempfile::tempdir().unwrap();
+            let path = directory.path().join("check");
             std::fs::write(&path, &text).unwrap();
             let again = args(&format!("kv-demo node --config {} --name {name}", path.display()));
-            std::fs::remove_file(&path).unwrap();
             assert_eq!(again.storage(), args(&line).storage(), "{text}");
             let again = again.setup().unwrap();
             assert_eq!(again.election.is_some(), first.election.is_some(), "{text}");
@@ -512,10 +512,10 @@ pub(crate) mod tests {
     fn forwarding_is_turned_off_by_a_key_of_the_file_but_not_in_the_thesis_modes() {
         let text =
             check("kv-demo node --name a --bind 127.0.0.1:7946 --forward-foreign off").unwrap();
-        let path = std::env::temp_dir().join(format!("kv-demo-guest-{}.toml", std::process::id()));
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("guest.toml");
         std::fs::write(&path, text).unwrap();
         let node = args(&format!("kv-demo node --name a --config {}", path.display()));
-        std::fs::remove_file(&path).unwrap();
         assert!(!node.extra_settings().server.forwards_foreign());
         assert!(args("kv-demo node").extra_settings().server.forwards_foreign());
         let thesis = args("kv-demo node --mode thesis-classic --forward-foreign off").setup();
@@ -526,10 +526,10 @@ pub(crate) mod tests {
     fn the_file_tunes_failure_detection() {
         let text = "[defaults]\nprobe_timeout = '700ms'\nindirect_checks = 5\nsuspicion_mult = 7\n\
                     [defaults.nodes]\nsuspicion_max_mult = 2\nmembership_retransmit_mult = 9\n";
-        let path = std::env::temp_dir().join(format!("kv-demo-tuned-{}.toml", std::process::id()));
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("tuned.toml");
         std::fs::write(&path, text).unwrap();
         let node = args(&format!("kv-demo node --config {}", path.display()));
-        std::fs::remove_file(&path).unwrap();
         let config = node.extra_settings().server.tune(node.setup().unwrap().settings.config());
         assert_eq!((config.probe_timeout.as_millis(), config.indirect_checks), (700, 5));
         let factors = [config.suspicion_mult, config.suspicion_max_mult, config.retransmit_mult];

@@ -4,30 +4,23 @@ use std::sync::{Arc, mpsc};
 
 use rumormill_group::election::{Basis, Leadership};
 use rumormill_tokio::{Election, Group};
+use tempfile::TempDir;
 use tokio::runtime::Builder;
 use tokio::task::JoinSet;
 
 use super::*;
 
 /// A folder for votes, deleted on drop.
-struct Votes(std::path::PathBuf);
+struct Votes(TempDir);
 
 impl Votes {
-    fn new(test: &str) -> Self {
-        let path = std::env::temp_dir().join(format!("rumormill-{test}-{}", std::process::id()));
-        std::fs::create_dir_all(&path).unwrap();
-        Self(path)
+    fn new() -> Self {
+        Self(TempDir::new().unwrap())
     }
 
     fn elect(&self, cluster: &Cluster) -> Election {
         let name = cluster.call(|node, _| node.local().name.to_string());
-        cluster.elect("cleaner", ElectionMethod::majority_of(3, self.0.join(name))).unwrap()
-    }
-}
-
-impl Drop for Votes {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
+        cluster.elect("cleaner", ElectionMethod::majority_of(3, self.0.path().join(name))).unwrap()
     }
 }
 
@@ -47,7 +40,7 @@ async fn wait_for_leader(elections: &[Election]) -> (String, u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_majority_elects_one_leader_and_another_when_it_leaves() {
-    let votes = Votes::new("leaves");
+    let votes = Votes::new();
     let names = ["ada", "bob", "eve"];
     let clusters = joined(&names, &Config::lan()).await;
     let mut elections: Vec<_> = clusters.iter().map(|cluster| votes.elect(cluster)).collect();

@@ -103,10 +103,9 @@ fn wait_until(what: &str, is_so: impl Fn() -> bool) {
 
 #[test]
 fn each_datacentre_answers_for_the_other() {
-    let folder = std::env::temp_dir().join(format!("coord-datacenters-{}", std::process::id()));
-    let _ = std::fs::remove_dir_all(&folder);
-    let here = Server::start("dc1", folder.join("dc1"), Vec::new());
-    let there = Server::start("dc2", folder.join("dc2"), vec![here.wan]);
+    let folder = tempfile::tempdir().unwrap();
+    let here = Server::start("dc1", folder.path().join("dc1"), Vec::new());
+    let there = Server::start("dc2", folder.path().join("dc2"), vec![here.wan]);
     let names = |server: &Server| server.ask("GET", "catalog/datacenters", "").json();
     wait_until("they meet", || names(&here) == json!(["dc1", "dc2"]));
     wait_until("they meet", || names(&there) == json!(["dc2", "dc1"]));
@@ -136,7 +135,6 @@ fn each_datacentre_answers_for_the_other() {
     assert!(gone.body.starts_with("No path to datacenter \"dc2\""), "{gone:?}");
     assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
     here.runtime.shutdown_background();
-    std::fs::remove_dir_all(&folder).unwrap();
 }
 
 fn keys_are_where_they_were_put(here: &Server, there: &Server) {

@@ -8,6 +8,7 @@ use rumormill_coord::cell::Cell as CellState;
 use rumormill_coord::cell::request::{Freshness, Operation};
 use rumormill_coord::redis::{self, Password, RedisPort, RedisPortError};
 use rumormill_coord::serve::{Options, REDIS, Server};
+use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 use crate::serve::options;
@@ -16,7 +17,8 @@ pub(crate) struct Cell {
     runtime: Runtime,
     servers: Vec<(Server, RedisPort)>,
     addrs: Vec<SocketAddr>,
-    folder: std::path::PathBuf,
+    /// Removes the files of the servers when the cell is dropped.
+    _folder: TempDir,
 }
 
 impl Cell {
@@ -25,13 +27,12 @@ impl Cell {
     }
 
     fn of(count: usize, name: &str, password: Option<&str>) -> Self {
-        let folder = std::env::temp_dir().join(format!("coord-{name}-{}", std::process::id()));
-        let _ = std::fs::remove_dir_all(&folder);
+        let folder = TempDir::with_prefix(format!("coord-{name}-")).unwrap();
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
         let (mut servers, mut seeds) = (Vec::new(), Vec::new());
         for name in ["a", "b", "c"].into_iter().take(count) {
             let seeds_so_far = seeds.clone();
-            let options = options(name, folder.join(name));
+            let options = options(name, folder.path().join(name));
             let listener = TcpListener::bind("127.0.0.1:0").unwrap();
             let tags = vec![(REDIS.to_owned(), listener.local_addr().unwrap().to_string())];
             let options = Options { expect: count, seeds: seeds_so_far, tags, ..options };
@@ -42,7 +43,7 @@ impl Cell {
             servers.push((server, port));
         }
         let addrs = servers.iter().map(|(_, port)| port.addr()).collect();
-        Self { runtime, servers, addrs, folder }
+        Self { runtime, servers, addrs, _folder: folder }
     }
 
     /// A connection to a cell that serves.
@@ -74,7 +75,6 @@ impl Drop for Cell {
                 server.stop().await;
             }
         });
-        let _ = std::fs::remove_dir_all(&self.folder);
     }
 }
 

@@ -34,25 +34,22 @@ fn put(key: &'static str, value: &'static str) -> Command {
 /// In ChubbyGo each start drew another number, and a server was a stranger to those that knew it.
 #[tokio::test]
 async fn a_server_that_starts_again_is_the_same_one() {
-    let folder = std::env::temp_dir().join(format!("coord-again-{}", std::process::id()));
-    let _ = std::fs::remove_dir_all(&folder);
-    let first = Server::start(options("a", folder.clone())).await.unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let first = Server::start(options("a", folder.path().join("a"))).await.unwrap();
     let id = first.id();
     first.stop().await;
-    let again = Server::start(options("a", folder.clone())).await.unwrap();
+    let again = Server::start(options("a", folder.path().join("a"))).await.unwrap();
     assert_eq!(again.id(), id);
     again.stop().await;
-    std::fs::remove_dir_all(&folder).unwrap();
 }
 
 #[tokio::test]
 async fn three_servers_find_each_other_and_keep_what_they_answered() {
-    let folder = std::env::temp_dir().join(format!("coord-serve-{}", std::process::id()));
-    let _ = std::fs::remove_dir_all(&folder);
+    let folder = tempfile::tempdir().unwrap();
     let mut servers = Vec::new();
     let mut seeds = Vec::new();
     for name in ["a", "b", "c"] {
-        let options = Options { seeds: seeds.clone(), ..options(name, folder.join(name)) };
+        let options = Options { seeds: seeds.clone(), ..options(name, folder.path().join(name)) };
         let server = Server::start(options).await.unwrap();
         seeds.push(server.cluster().local_addr());
         servers.push(server);
@@ -72,5 +69,4 @@ async fn three_servers_find_each_other_and_keep_what_they_answered() {
     for server in servers {
         server.stop().await;
     }
-    std::fs::remove_dir_all(&folder).unwrap();
 }

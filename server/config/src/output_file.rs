@@ -186,16 +186,10 @@ mod tests {
 
     use super::*;
 
-    fn new_directory() -> PathBuf {
-        let path = std::env::temp_dir().join(format!("rumormill-output-{}", random_id().unwrap()));
-        fs::create_dir(&path).unwrap();
-        path
-    }
-
     #[test]
     fn overlapping_writers_each_put_a_whole_file_in_place() {
-        let directory = new_directory();
-        let path = directory.join("backup");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("backup");
         let first = |file: &mut File| {
             file.write_all(b"the ")?;
             replace(&path, Readers::Owner, |file| file.write_all(b"the second"))?;
@@ -205,13 +199,12 @@ mod tests {
         };
         replace(&path, Readers::Owner, first).unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"the first");
-        assert_eq!(fs::read_dir(&directory).unwrap().count(), 1);
-        fs::remove_dir_all(directory).unwrap();
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
     }
 
     #[test]
     fn only_the_files_of_writers_that_have_ended_are_removed() {
-        let directory = new_directory();
+        let directory = tempfile::tempdir().unwrap();
         let here = format!("{}1{SUFFIX}", own_prefix().unwrap());
         let elsewhere = format!("{PREFIX}elsewhere-1{SUFFIX}");
         for (name, is_old, is_locked, stays) in [
@@ -222,7 +215,7 @@ mod tests {
             (&elsewhere, true, false, false),
             ("backup.new", true, false, true),
         ] {
-            let path = directory.join(name);
+            let path = directory.path().join(name);
             let file = File::create_new(&path).unwrap();
             if is_old {
                 let now = file.metadata().unwrap().modified().unwrap();
@@ -231,9 +224,10 @@ mod tests {
             if is_locked {
                 file.lock().unwrap();
             }
-            replace(&directory.join("backup"), Readers::Owner, |_| Ok(())).unwrap();
+            replace(&directory.path().join("backup"), Readers::Owner, |_| Ok(())).unwrap();
             let fill = |_: &mut File| Err(io::ErrorKind::StorageFull.into());
-            let error = replace(&directory.join("backup"), Readers::Owner, fill).unwrap_err();
+            let error =
+                replace(&directory.path().join("backup"), Readers::Owner, fill).unwrap_err();
             assert_eq!(
                 error.to_string().contains(name),
                 stays && name.ends_with(SUFFIX),
@@ -241,6 +235,5 @@ mod tests {
             );
             assert_eq!(fs::remove_file(path).is_ok(), stays, "{name} {is_old} {is_locked}");
         }
-        fs::remove_dir_all(directory).unwrap();
     }
 }

@@ -143,7 +143,8 @@ mod tests {
 
     #[test]
     fn a_password_is_the_first_line_of_its_file() {
-        let path = std::env::temp_dir().join(format!("kv-demo-password-{}", std::process::id()));
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("password");
         std::fs::write(&path, "s3cret\n").unwrap();
         let password = Secret::File(path.clone()).read().unwrap().unwrap();
         assert!(

@@ -311,27 +311,27 @@ mod tests {
 
     #[test]
     fn a_comment_may_be_in_any_encoding() {
-        let path = std::env::temp_dir().join(format!("rumormill-comment-{}", std::process::id()));
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("comment");
         // `节点` in GBK.
         std::fs::write(&path, b"[N]\n ; \xbd\xda\xb5\xe3\n# \xc3\xbc\na=1\n").unwrap();
         let read = read_commented(&path, 100, b";#").unwrap();
         assert_eq!(read.lines().map(str::trim).collect::<Vec<_>>(), ["[N]", "", "# ü", "a=1"]);
         std::fs::write(&path, b"# a\n\xbd=1\n").unwrap();
         let refused = read_commented(&path, 100, b"#").unwrap_err().to_string();
-        std::fs::remove_file(&path).unwrap();
         assert!(refused.starts_with("line 2 is not UTF-8"), "{refused}");
     }
 
     #[test]
     fn a_file_beyond_the_limit_is_refused_unread() {
-        let path = std::env::temp_dir().join(format!("rumormill-text-{}", std::process::id()));
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("text");
         let file = File::create(&path).unwrap();
         file.set_len(3 << 30).unwrap();
         assert!(matches!(read(&path, 1 << 20), Err(TextError::TooLarge { max: 0x10_0000 })));
         file.set_len(3).unwrap();
         assert_eq!(read(&path, 3).unwrap(), "\0\0\0");
         assert!(matches!(read(&path, 2), Err(TextError::TooLarge { .. })));
-        std::fs::remove_file(&path).unwrap();
         // A device has no length, so it is read up to the limit.
         assert!(matches!(read(Path::new("/dev/zero"), 100), Err(TextError::TooLarge { .. })));
     }

@@ -1,6 +1,6 @@
 //! Flags, variables and keys of files say the same.
 
-use std::path::PathBuf;
+use tempfile::TempDir;
 
 use super::super::Command as Subcommand;
 use super::*;
@@ -21,27 +21,19 @@ fn setup(line: &str, variables: &[(&str, &str)]) -> Result<kv_node::node::NodeSe
 }
 
 /// Folder with a key file, removed at the end of its test.
-struct Folder(PathBuf);
+struct Folder(TempDir);
 
 impl Folder {
-    fn new(test: &str) -> Self {
-        let path = std::env::temp_dir().join(format!("kv-demo-{test}-{}", std::process::id()));
-        std::fs::create_dir_all(&path).unwrap();
-        let folder = Self(path);
+    fn new() -> Self {
+        let folder = Self(TempDir::new().unwrap());
         folder.file("keys", "AAAAAAAAAAAAAAAAAAAAAA==\n");
         folder.file("other-keys", "BBBBBBBBBBBBBBBBBBBBBA==\n");
         folder
     }
 
     fn file(&self, name: &str, text: &str) -> String {
-        std::fs::write(self.0.join(name), text).unwrap();
-        self.0.join(name).display().to_string()
-    }
-}
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
+        std::fs::write(self.0.path().join(name), text).unwrap();
+        self.0.path().join(name).display().to_string()
     }
 }
 
@@ -68,7 +60,7 @@ fn samples(flag: &Arg, folder: &Folder) -> Vec<String> {
     if !flag.get_action().takes_values() {
         vec!["true".to_owned()]
     } else if is_path(flag) {
-        vec![folder.0.join("other-keys").display().to_string()]
+        vec![folder.0.path().join("other-keys").display().to_string()]
     } else if choices.is_empty() {
         let usual = ["7", "127.0.0.7:77", "7s", "7mb", "a=b", "allkeys-lru", "word", "on"];
         usual.map(str::to_owned).to_vec()
@@ -105,7 +97,7 @@ fn check_flag(server: &Command, flag: &Arg, context: &str, folder: &Folder) -> b
     samples(flag, folder).iter().any(|value| {
         let own = word(flag, value);
         let start = ["kv-demo", server.get_name(), &own, "--name=a", "--config", &file("", "")];
-        let context = context.replace("DIR", &folder.0.display().to_string());
+        let context = context.replace("DIR", &folder.0.path().display().to_string());
         let context = context.split(' ').filter(|it| it.split('=').next() != own.split('=').next());
         let mut words: Vec<_> = start.into_iter().chain(context).map(str::to_owned).collect();
         complete(server, &mut words, folder);
@@ -130,7 +122,7 @@ fn check_flag(server: &Command, flag: &Arg, context: &str, folder: &Folder) -> b
 
 #[test]
 fn each_flag_of_a_server_is_also_a_variable_and_a_key() {
-    let (all, folder) = (parser(None), Folder::new("each-flag"));
+    let (all, folder) = (parser(None), Folder::new());
     // Flags without which others have no effect.
     let common = "--data-dir=DIR --label=blue --encrypt-key-file=DIR/keys --resp=127.0.0.1:2";
     let node = |mode| format!("{common} --mode={mode} --election=votes --expect=3");
@@ -151,7 +143,7 @@ fn each_flag_of_a_server_is_also_a_variable_and_a_key() {
 
 #[test]
 fn a_flag_wins_over_a_variable_and_that_over_the_node_and_the_defaults() {
-    let folder = Folder::new("order");
+    let folder = Folder::new();
     let text = "[defaults]\ndata-dir = 'all'\ncache = true\nresp = '127.0.0.1'\njoin = 'x, y'\ndns_ttl = 5\n\
                 dns = '::1'\ntags = { a = 1 }\n[nodes.a]\nbind = '::1'\n\
                 [nodes.b]\nbind = '::1'\ndata_dir = 'own'\njoin = 'z'\ntags = { b = 2 }\n";
@@ -163,11 +155,11 @@ fn a_flag_wins_over_a_variable_and_that_over_the_node_and_the_defaults() {
         (args.storage(), args.setup().unwrap())
     };
     let (storage, a) = node(&["--name=a"], &[]);
-    assert_eq!(storage.data_dir, Some(folder.0.join("all")));
+    assert_eq!(storage.data_dir, Some(folder.0.path().join("all")));
     assert_eq!((storage.cache.is_some(), storage.dns.unwrap().ttl), (true, 5));
     assert_eq!((a.seeds.len(), a.settings.tags[0].to_string()), (2, "a=1".to_owned()));
     let (storage, b) = node(&[], &[("KV_DEMO_NAME", "b"), ("KV_DEMO_CACHE", "Off")]);
-    assert_eq!((storage.data_dir, storage.cache), (Some(folder.0.join("own")), None));
+    assert_eq!((storage.data_dir, storage.cache), (Some(folder.0.path().join("own")), None));
     assert_eq!((b.seeds.len(), b.settings.tags[0].to_string()), (1, "b=2".to_owned()));
     let variable = [("KV_DEMO_DATA_DIR", "/variable")];
     assert_eq!(node(&["--name=b"], &variable).0.data_dir, Some("/variable".into()));
@@ -179,7 +171,7 @@ fn the_file_in_the_docs_serves_nodes_and_servers() {
     let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/how-to/configuration.md");
     let docs = std::fs::read_to_string(docs).unwrap();
     let blocks = docs.split("\n```toml\n").skip(1).map(|rest| rest.split_once("```").unwrap().0);
-    let folder = Folder::new("docs");
+    let folder = Folder::new();
     folder.file("token", "0123456789abcdef0123456789abcdef\n");
     let path = folder.file("cluster.toml", &blocks.collect::<String>());
     for (command, name) in [("node", "node1"), ("node", "node2"), ("cell", "server1")] {
@@ -189,7 +181,7 @@ fn the_file_in_the_docs_serves_nodes_and_servers() {
 
 #[test]
 fn shared_keys_that_are_meant_for_the_servers_do_not_stop_a_node() {
-    let folder = Folder::new("shared");
+    let folder = Folder::new();
     let keys = "expect = 3\nmaxmemory = '2mb'\ndata_dir = 'a'\npacket_size_max = 1200\n";
     let path = folder.file("a.toml", &format!("[defaults]\n{keys}wan_bind = '::1'\ndns = '::1'"));
     let node = setup(&format!("kv-demo node --config {path}"), &[]).unwrap();
@@ -211,7 +203,7 @@ fn shared_keys_that_are_meant_for_the_servers_do_not_stop_a_node() {
 
 #[test]
 fn a_wrong_key_is_named_with_its_line_and_the_fix() {
-    let folder = Folder::new("wrong-key");
+    let folder = Folder::new();
     for (line, fix) in [
         ("fsync = 'often'", "`fsync` has `often`: use one of always, everysec, no"),
         ("cache = 'perhaps'", "`cache` has `perhaps`: use one of on, off"),
@@ -354,7 +346,7 @@ fn the_help_names_the_variables() {
 
 #[test]
 fn the_servers_of_a_cell_are_listed_in_flags_a_variable_or_a_file() {
-    let folder = Folder::new("cell-list");
+    let folder = Folder::new();
     let path = folder.file("a.toml", "[defaults]\ncell = ['a:1', 'https://b:2, c:3']");
     for command in [
         read_words(&["kv-demo", "node", "--cell", "a:1,https://b:2", "--cell", "c:3"], &[]),

@@ -10,12 +10,6 @@ use crate::command::{Command, Condition, Entry, Op};
 use crate::parcel::Parcel;
 use crate::state::State;
 
-fn folder(name: &str) -> PathBuf {
-    let folder = std::env::temp_dir().join(format!("coord-disk-{name}-{}", std::process::id()));
-    let _ = fs::remove_dir_all(&folder);
-    folder
-}
-
 fn open(folder: &Path) -> (Disk, Saved, Receiver<Result<u64, String>>) {
     let (sender, saved_numbers) = mpsc::channel();
     let on_saved = move |number| sender.send(number).unwrap_or_default();
@@ -31,10 +25,10 @@ fn writes_survive_a_restart() {
 }
 
 fn write_and_open_again(fsync: Fsync) {
-    let folder = folder(&format!("restart-{fsync:?}"));
+    let folder = tempfile::tempdir().unwrap();
     let (sender, saved_numbers) = mpsc::channel();
     let on_saved = move |number| sender.send(number).unwrap_or_default();
-    let (disk, mut expected) = Disk::open(&folder, fsync, on_saved).unwrap();
+    let (disk, mut expected) = Disk::open(folder.path(), fsync, on_saved).unwrap();
     assert_eq!(expected, Saved::default());
     let entries = |range: std::ops::Range<u64>| range.map(|index| (index, vec![7; 9])).collect();
     let saves = [
@@ -54,8 +48,7 @@ fn write_and_open_again(fsync: Fsync) {
     while saved_numbers.recv().unwrap() != Ok(2) {}
     drop(disk);
     assert_eq!(expected.entries.keys().copied().collect::<Vec<_>>(), [3, 4, 5]);
-    assert_eq!(open(&folder).1, expected);
-    fs::remove_dir_all(folder).unwrap();
+    assert_eq!(open(folder.path()).1, expected);
 }
 
 /// Runs the writer in this thread. `next` returns another write for each number that is reported as safe, or `None` to
@@ -113,29 +106,28 @@ fn long_snapshot(number: u64) -> DiskWrite {
 
 #[test]
 fn entries_are_safe_while_a_long_snapshot_is_being_written() {
-    let folder = folder("long");
+    let folder = tempfile::tempdir().unwrap();
     let first = (1..9).map(entry).chain([long_snapshot(9)]).collect();
     let next = |number: u64| (number != 9).then(|| entry(number.max(9) + 1));
-    let saved_numbers = run(&folder, first, next);
+    let saved_numbers = run(folder.path(), first, next);
     // One write per part, and one each for the last part of the snapshot and for the removal of old entries.
     assert_eq!(saved_numbers, [8, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 9, 20]);
-    let saved = open(&folder).1;
+    let saved = open(folder.path()).1;
     let snapshot = long_snapshot(9).snapshot.unwrap().to_vec();
     assert!(saved.snapshot.concat() == snapshot && saved.snapshot.len() == 9);
     assert_eq!(saved.entries.keys().next(), Some(&8));
-    fs::remove_dir_all(folder).unwrap();
 }
 
 #[test]
 fn half_a_snapshot_does_not_count() {
-    let folder = folder("half");
+    let folder = tempfile::tempdir().unwrap();
     let short = |number| {
         let snapshot = Some(vec![1, 2, 3].into());
         DiskWrite { number, snapshot, ..DiskWrite::default() }
     };
     let first = (1..9).map(entry).chain([short(9), long_snapshot(10)]).collect();
-    run(&folder, first, |number| (number < 14).then(|| entry(number.max(10) + 1)));
-    let saved = open(&folder).1;
+    run(folder.path(), first, |number| (number < 14).then(|| entry(number.max(10) + 1)));
+    let saved = open(folder.path()).1;
     assert_eq!(saved.snapshot, [[1, 2, 3]]);
     assert_eq!(saved.entries.keys().next(), Some(&1));
     // A leader's snapshot is newer than one that is being written.
@@ -144,15 +136,14 @@ fn half_a_snapshot_does_not_count() {
         22 => Some(entry(23)),
         _ => None,
     };
-    assert_eq!(run(&folder, vec![entry(21), long_snapshot(20)], next), [21, 22, 23]);
-    assert_eq!(open(&folder).1.snapshot, [[1, 2, 3]]);
-    fs::remove_dir_all(folder).unwrap();
+    assert_eq!(run(folder.path(), vec![entry(21), long_snapshot(20)], next), [21, 22, 23]);
+    assert_eq!(open(folder.path()).1.snapshot, [[1, 2, 3]]);
 }
 
 #[test]
 fn the_journal_survives_a_crash_and_gaps_are_detected() {
-    let folder = folder("journal");
-    let (disk, _, saved_numbers) = open(&folder);
+    let folder = tempfile::tempdir().unwrap();
+    let (disk, _, saved_numbers) = open(folder.path());
     let begin = DiskWrite {
         metadata: vec![(MetadataKey::Format, format(1))],
         snapshot: Some(vec![2].into()),
@@ -165,11 +156,11 @@ fn the_journal_survives_a_crash_and_gaps_are_detected() {
     }
     // Opens a copy as after a crash, with one file changed.
     let crashed = |name: &str, change: &dyn Fn(&mut Vec<u8>)| {
-        let copy = folder.join("copy");
+        let copy = folder.path().join("copy");
         let _ = fs::remove_dir_all(&copy);
         fs::create_dir(&copy).unwrap();
         for name in [FILE, journal::FILE, WATERMARK_FILE] {
-            fs::copy(folder.join(name), copy.join(name)).unwrap();
+            fs::copy(folder.path().join(name), copy.join(name)).unwrap();
         }
         let mut file = fs::read(copy.join(name)).unwrap();
         change(&mut file);
@@ -196,16 +187,14 @@ fn the_journal_survives_a_crash_and_gaps_are_detected() {
     let tear = |file: &mut Vec<u8>| file.extend([7; 4_096]);
     assert_eq!(crashed(journal::FILE, &tear), (8, false));
     drop(disk);
-    assert_eq!(open(&folder).1.entries.len(), 8);
-    fs::remove_dir_all(folder).unwrap();
+    assert_eq!(open(folder.path()).1.entries.len(), 8);
 }
 
 #[test]
 fn a_full_disk_has_room_for_votes_behind_all_entries() {
-    let folder = folder("votes");
-    fs::create_dir(&folder).unwrap();
+    let folder = tempfile::tempdir().unwrap();
     let mark = Some([7; 8]);
-    let mut journal = Journal::open(&folder, mark).unwrap().journal;
+    let mut journal = Journal::open(folder.path(), mark).unwrap().journal;
     journal.begin(mark).unwrap();
     let mut fill = |room| {
         let long = |index| DiskWrite {
@@ -221,9 +210,8 @@ fn a_full_disk_has_room_for_votes_behind_all_entries() {
         .filter(|_| journal.add(std::slice::from_ref(&vote), Room::DiskIsFull).unwrap())
         .count();
     assert_eq!(votes, 50);
-    let opened = Journal::open(&folder, mark).unwrap();
+    let opened = Journal::open(folder.path(), mark).unwrap();
     assert_eq!(opened.saves.len(), usual + full + votes);
-    fs::remove_dir_all(folder).unwrap();
 }
 
 /// A storage backend that can simulate a full disk.
@@ -260,8 +248,8 @@ impl redb::StorageBackend for FullDisk {
 
 #[test]
 fn a_write_that_a_full_disk_refused_is_reported_only_after_a_retry() {
-    let folder = folder("refused");
-    drop(open(&folder));
+    let folder = tempfile::tempdir().unwrap();
+    drop(open(folder.path()));
     let backend = FullDisk::default();
     let is_full = Arc::clone(&backend.is_full);
     let database = Database::builder().create_with_backend(backend).unwrap();
@@ -277,19 +265,19 @@ fn a_write_that_a_full_disk_refused_is_reported_only_after_a_retry() {
         assert!(has_committed.load(Ordering::Relaxed), "{number:?} is reported, but not on disk");
         saves.take();
     };
-    let writer = Writer::new(files_around(database, &folder), Vec::new(), Fsync::Always, on_saved);
+    let writer =
+        Writer::new(files_around(database, folder.path()), Vec::new(), Fsync::Always, on_saved);
     let on_commit = Arc::clone(&has_committed);
     writer.observer().set(Box::new(move |_| on_commit.store(true, Ordering::Relaxed)));
     writer.run(&work);
-    assert_eq!(open(&folder).1.entries.len(), 1);
-    fs::remove_dir_all(folder).unwrap();
+    assert_eq!(open(folder.path()).1.entries.len(), 1);
 }
 
 /// A record in the wrong place has a valid checksum, so only its sequence number reveals the damage.
 #[test]
 fn a_record_that_the_disk_has_put_elsewhere_does_not_count() {
-    let folder = folder("elsewhere");
-    let (disk, _, saved_numbers) = open(&folder);
+    let folder = tempfile::tempdir().unwrap();
+    let (disk, _, saved_numbers) = open(folder.path());
     let metadata = vec![(MetadataKey::Format, format(1))];
     let begin = DiskWrite { metadata, snapshot: Some(vec![2].into()), ..DiskWrite::default() };
     for save in [begin].into_iter().chain((1..5).map(entry)) {
@@ -297,37 +285,35 @@ fn a_record_that_the_disk_has_put_elsewhere_does_not_count() {
         disk.write(save);
         while saved_numbers.recv().unwrap() != Ok(number) {}
     }
-    let mut journal = fs::read(folder.join(journal::FILE)).unwrap();
+    let mut journal = fs::read(folder.path().join(journal::FILE)).unwrap();
     journal.copy_within(..4_096, 3 * 4_096);
-    let copy = folder.join("copy");
+    let copy = folder.path().join("copy");
     fs::create_dir(&copy).unwrap();
     for name in [FILE, WATERMARK_FILE] {
-        fs::copy(folder.join(name), copy.join(name)).unwrap();
+        fs::copy(folder.path().join(name), copy.join(name)).unwrap();
     }
     fs::write(copy.join(journal::FILE), journal).unwrap();
     let saved = open(&copy).1;
     assert_eq!(saved.entries.len(), 3);
     assert!(!saved.metadata[&MetadataKey::Loss].is_empty());
     drop(disk);
-    fs::remove_dir_all(folder).unwrap();
 }
 
 #[test]
 fn a_file_is_open_once_and_no_damage_goes_unseen() {
-    let folder = folder("damage");
-    let (disk, ..) = open(&folder);
-    let again = || Disk::open(&folder, Fsync::Always, |_| ());
+    let folder = tempfile::tempdir().unwrap();
+    let (disk, ..) = open(folder.path());
+    let again = || Disk::open(folder.path(), Fsync::Always, |_| ());
     assert!(matches!(again(), Err(DiskError::InUse { .. })));
     drop(disk);
-    fs::write(folder.join(FILE), [7; 4_096]).unwrap();
+    fs::write(folder.path().join(FILE), [7; 4_096]).unwrap();
     assert!(matches!(again(), Err(DiskError::Damaged { .. })));
-    fs::remove_dir_all(&folder).unwrap();
 }
 
 #[test]
 fn the_observer_learns_of_each_commit_and_each_sync_of_the_journal() {
-    let folder = folder("observer");
-    let (disk, _, saved_numbers) = open(&folder);
+    let folder = tempfile::tempdir().unwrap();
+    let (disk, _, saved_numbers) = open(folder.path());
     let (sender, durations) = mpsc::channel();
     disk.observe_syncs(move |duration| sender.send(duration).unwrap_or_default());
     // The format goes to the database, and the entries go to the journal.
@@ -339,7 +325,6 @@ fn the_observer_learns_of_each_commit_and_each_sync_of_the_journal() {
         assert_eq!(durations.try_iter().count(), 1);
     }
     drop(disk);
-    fs::remove_dir_all(folder).unwrap();
 }
 
 /// A write of 100 entries that take a MiB each in the database.
@@ -350,48 +335,46 @@ fn long_entries() -> DiskWrite {
 
 #[test]
 fn the_file_shrinks_when_a_short_snapshot_has_replaced_a_long_log() {
-    let folder = folder("shrinks");
-    let (disk, _, saved_numbers) = open(&folder);
+    let folder = tempfile::tempdir().unwrap();
+    let (disk, _, saved_numbers) = open(folder.path());
     let write = |save: DiskWrite| {
         let number = save.number;
         disk.write(save);
         while saved_numbers.recv().unwrap() != Ok(number) {}
     };
     write(long_entries());
-    assert!(storage::file_len(&folder.join(FILE)) > 100 << 20);
+    assert!(storage::file_len(&folder.path().join(FILE)) > 100 << 20);
     write(entry(101));
     write(long_snapshot(102));
     write(entry(103));
-    assert!(storage::file_len(&folder.join(FILE)) < 32 << 20);
+    assert!(storage::file_len(&folder.path().join(FILE)) < 32 << 20);
     drop(disk);
-    let saved = open(&folder).1;
+    let saved = open(folder.path()).1;
     assert_eq!(saved.entries.keys().copied().collect::<Vec<_>>(), [101, 103]);
     assert!(saved.snapshot.concat() == long_snapshot(102).snapshot.unwrap().to_vec());
-    fs::remove_dir_all(folder).unwrap();
 }
 
 #[test]
 fn a_long_file_with_little_data_shrinks_at_the_start() {
-    let folder = folder("shrinks-at-start");
+    let folder = tempfile::tempdir().unwrap();
     // The second entry is stored after the others in the file, so truncating the file cannot free the space.
     let last = DiskWrite { entries: vec![(101, vec![8; 1_000_000])], ..entry(101) };
     let cut = DiskWrite { number: 102, cut_before: Some(101), ..DiskWrite::default() };
-    run(&folder, vec![long_entries()], |number| match number {
+    run(folder.path(), vec![long_entries()], |number| match number {
         100 => Some(last.clone()),
         101 => Some(cut.clone()),
         _ => None,
     });
-    assert!(storage::file_len(&folder.join(FILE)) > 90 << 20);
-    let saved = open(&folder).1;
-    assert!(storage::file_len(&folder.join(FILE)) < 8 << 20);
+    assert!(storage::file_len(&folder.path().join(FILE)) > 90 << 20);
+    let saved = open(folder.path()).1;
+    assert!(storage::file_len(&folder.path().join(FILE)) < 8 << 20);
     assert!(saved.entries.into_iter().eq(last.entries));
-    fs::remove_dir_all(folder).unwrap();
 }
 
 #[test]
 fn a_snapshot_that_waited_for_another_is_written_without_a_further_write() {
-    let folder = folder("two-snapshots");
-    let (disk, _, saved_numbers) = open(&folder);
+    let folder = tempfile::tempdir().unwrap();
+    let (disk, _, saved_numbers) = open(folder.path());
     // Holds the disk's thread in its first commit, until the second snapshot is queued.
     let gate = Arc::new(std::sync::Barrier::new(2));
     let (held, once) = (Arc::clone(&gate), std::sync::Once::new());
@@ -409,5 +392,4 @@ fn a_snapshot_that_waited_for_another_is_written_without_a_further_write() {
         assert_eq!(saved_numbers.recv_timeout(Duration::from_secs(120)), Ok(Ok(number)));
     }
     drop(disk);
-    fs::remove_dir_all(folder).unwrap();
 }

@@ -110,28 +110,25 @@ mod tests {
 
     #[test]
     fn damaged_addresses_are_refused_and_files_of_earlier_programs_are_read() {
-        let folder = std::env::temp_dir().join(format!("coord-seeds-{}", std::process::id()));
-        let _ = fs::remove_dir_all(&folder);
-        fs::create_dir(&folder).unwrap();
-        assert_eq!(read(&folder), Some(BTreeSet::new()));
+        let folder = tempfile::tempdir().unwrap();
+        assert_eq!(read(folder.path()), Some(BTreeSet::new()));
         let servers = ["127.0.0.1:7201", "[::1]:7202"].map(|server| server.parse().unwrap());
         let servers = BTreeSet::from(servers);
-        let path = folder.join(FILE);
+        let path = folder.path().join(FILE);
         fs::write(&path, "127.0.0.1:7201\n[::1]:7202\n").unwrap();
-        assert_eq!(read(&folder).as_ref(), Some(&servers));
-        write(&folder, &servers).unwrap();
-        assert_eq!(read(&folder).as_ref(), Some(&servers));
+        assert_eq!(read(folder.path()).as_ref(), Some(&servers));
+        write(folder.path(), &servers).unwrap();
+        assert_eq!(read(folder.path()).as_ref(), Some(&servers));
         let whole = fs::read(&path).unwrap();
         for bit in 0..whole.len() * 8 {
             let mut bytes = whole.clone();
             bytes[bit / 8] ^= 1 << (bit % 8);
             fs::write(&path, bytes).unwrap();
-            assert_eq!(read(&folder), None, "bit {bit}");
+            assert_eq!(read(folder.path()), None, "bit {bit}");
         }
         for len in 0..whole.len() {
             fs::write(&path, &whole[..len]).unwrap();
-            assert_eq!(read(&folder), None, "{len} bytes are left");
+            assert_eq!(read(folder.path()), None, "{len} bytes are left");
         }
-        fs::remove_dir_all(folder).unwrap();
     }
 }

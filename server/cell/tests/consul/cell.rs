@@ -1,7 +1,6 @@
 //! Three servers in one process, each with its own runtime, so that a server can be killed.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use rumormill::{Config, NodeName, Params};
@@ -12,6 +11,7 @@ use rumormill_coord::http::{self, AccessToken, HttpPort};
 use rumormill_coord::serve;
 use rumormill_tokio::NodeOptions;
 use serde_json::Value;
+use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
@@ -105,14 +105,13 @@ impl Server {
 /// A cell of three.
 pub(crate) struct Cell {
     pub(crate) servers: Vec<Server>,
-    folder: PathBuf,
+    folder: TempDir,
 }
 
 impl Cell {
     /// Starts one and waits until all its servers serve.
     pub(crate) fn start(name: &str, token: Option<&str>) -> Self {
-        let folder = std::env::temp_dir().join(format!("coord-{name}-{}", std::process::id()));
-        let _ = std::fs::remove_dir_all(&folder);
+        let folder = TempDir::with_prefix(format!("coord-{name}-")).unwrap();
         let mut cell = Self { servers: Vec::new(), folder };
         let mut seeds = Vec::new();
         for name in ["a", "b", "c"] {
@@ -141,7 +140,7 @@ impl Cell {
             let options = serve::Options {
                 node: NodeOptions::new(NodeName::new(name).unwrap(), bind, params),
                 seeds: seeds.to_vec(),
-                folder: self.folder.join(name),
+                folder: self.folder.path().join(name),
                 fsync: Fsync::Always,
                 expect: 3,
                 peers: None,
@@ -181,6 +180,5 @@ impl Drop for Cell {
         while !self.servers.is_empty() {
             self.kill(0);
         }
-        let _ = std::fs::remove_dir_all(&self.folder);
     }
 }

@@ -249,9 +249,9 @@ mod tests {
 
     #[test]
     fn only_the_owner_reads_a_private_file_and_an_unfinished_one_replaces_nothing() {
-        let folder = std::env::temp_dir().join(format!("rumormill-private-{}", std::process::id()));
-        fs::create_dir_all(&folder).unwrap();
-        let (path, unfinished) = (folder.join("keys.json"), folder.join("keys.json.new"));
+        let folder = tempfile::tempdir().unwrap();
+        let (path, unfinished) =
+            (folder.path().join("keys.json"), folder.path().join("keys.json.new"));
         for path in [&path, &unfinished] {
             fs::write(path, "old").unwrap();
             fs::set_permissions(path, fs::Permissions::from_mode(0o644)).unwrap();
@@ -268,20 +268,18 @@ mod tests {
         replace_private_file(&path, |file| file.write_all(b"new")).unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"new");
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-        fs::remove_dir_all(folder).unwrap();
     }
 
     #[test]
     fn a_failed_copy_leaves_nothing_behind() {
-        let root = std::env::temp_dir().join(format!("rumormill-copy-{}", std::process::id()));
-        let folder = root.join("new/as/well");
+        let root = tempfile::tempdir().unwrap();
+        let folder = root.path().join("new/as/well");
         create_directory(&folder).unwrap();
         // A directory can be opened, but not read.
-        copy_file(&root, &folder.join("copy")).unwrap_err();
+        copy_file(root.path(), &folder.join("copy")).unwrap_err();
         assert_eq!(fs::read_dir(&folder).unwrap().count(), 0);
         assert!(is_full(&require_space(&folder, u64::MAX).unwrap_err()));
         require_space(&folder, 1).unwrap();
-        fs::remove_dir_all(root).unwrap();
     }
 
     #[test]

@@ -275,36 +275,26 @@ fn warnings(path: &Path, metadata: &fs::Metadata, text: &str) -> Vec<String> {
 pub(super) mod tests {
     use super::super::tests::{key, ring};
     use super::*;
-    use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+    use std::sync::atomic::{AtomicBool, Ordering};
+    use tempfile::TempDir;
 
     /// Temporary folder of a test.
-    pub(crate) struct Dir(pub(crate) PathBuf);
+    pub(crate) struct Dir(pub(crate) TempDir);
 
     impl Dir {
         pub(crate) fn new() -> Self {
-            static COUNT: AtomicU32 = AtomicU32::new(0);
-            let count = COUNT.fetch_add(1, Ordering::Relaxed);
-            let name = format!("kv-demo-keys-{}-{count}", std::process::id());
-            let dir = std::env::temp_dir().join(name);
-            fs::create_dir_all(&dir).unwrap();
-            Self(dir)
+            Self(TempDir::new().unwrap())
         }
 
         pub(crate) fn file(&self, text: &str) -> PathBuf {
-            let path = self.0.join("keys");
+            let path = self.0.path().join("keys");
             fs::write(&path, text).unwrap();
             path
         }
 
         fn names(&self) -> Vec<String> {
-            let names = fs::read_dir(&self.0).unwrap();
+            let names = fs::read_dir(self.0.path()).unwrap();
             names.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
-        }
-    }
-
-    impl Drop for Dir {
-        fn drop(&mut self) {
-            let _ = fs::remove_dir_all(&self.0);
         }
     }
 
@@ -352,7 +342,7 @@ pub(super) mod tests {
     fn a_link_stays_a_link() {
         let dir = Dir::new();
         let path = dir.file(&text(&[1]));
-        let link = dir.0.join("link");
+        let link = dir.0.path().join("link");
         std::os::unix::fs::symlink(&path, &link).unwrap();
         let (file, before, _) = KeyFile::open(&link).unwrap();
         file.replace(&before, &ring(&[2])).unwrap();
@@ -398,10 +388,10 @@ pub(super) mod tests {
         let dir = Dir::new();
         let path = dir.file(&text(&[1]));
         let (file, before, _) = KeyFile::open(&path).unwrap();
-        fs::remove_dir_all(&dir.0).unwrap();
+        fs::remove_dir_all(dir.0.path()).unwrap();
         let refused = file.replace(&before, &ring(&[1, 2])).unwrap_err();
         assert!(refused.to_string().contains("the keys stay as they are"), "{refused}");
-        fs::create_dir(&dir.0).unwrap();
+        fs::create_dir(dir.0.path()).unwrap();
         file.replace(&before, &ring(&[1, 2])).unwrap();
         assert_eq!(dir.names(), ["keys"]);
     }
@@ -471,7 +461,7 @@ pub(super) mod tests {
         let dir = Dir::new();
         let saved = format!("\u{feff}{}", text(&[1, 2]).replace('\n', "\r\n"));
         let utf16 = saved.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        let path = dir.0.join("keys");
+        let path = dir.0.path().join("keys");
         for bytes in [saved.into_bytes(), utf16] {
             fs::write(&path, bytes).unwrap();
             assert_eq!(read(&path), ring(&[1, 2]));

@@ -167,14 +167,14 @@ mod tests {
     }
 
     fn keys_at_start(keys: &[u8], data: &Dir) -> Keyring {
-        start(keys, Some(&data.0)).unwrap().1
+        start(keys, Some(data.0.path())).unwrap().1
     }
 
     #[test]
     fn each_step_of_a_rotation_survives_a_restart_with_a_read_only_file() {
         let data = Dir::new();
         for step in [&[1, 2][..], &[2, 1], &[2], &[2, 3], &[3, 2], &[3]] {
-            let (mut store, before) = start(&[1], Some(&data.0)).unwrap();
+            let (mut store, before) = start(&[1], Some(data.0.path())).unwrap();
             store.save(&before, &ring(step)).unwrap();
             assert_eq!(keys_at_start(&[1], &data), ring(step));
         }
@@ -186,7 +186,7 @@ mod tests {
     #[test]
     fn a_key_file_with_a_new_keyring_applies_again() {
         let data = Dir::new();
-        let (mut store, before) = start(&[1], Some(&data.0)).unwrap();
+        let (mut store, before) = start(&[1], Some(data.0.path())).unwrap();
         store.save(&before, &ring(&[1, 2])).unwrap();
         for edited in [&[2, 1][..], &[2], &[9]] {
             assert_eq!(keys_at_start(edited, &data), ring(edited));
@@ -197,7 +197,7 @@ mod tests {
     #[test]
     fn changes_that_were_undone_supersede_nothing() {
         let data = Dir::new();
-        let (mut store, before) = start(&[1], Some(&data.0)).unwrap();
+        let (mut store, before) = start(&[1], Some(data.0.path())).unwrap();
         store.save(&before, &ring(&[1, 2])).unwrap();
         store.save(&ring(&[1, 2]), &before).unwrap();
         for keys in [&[1][..], &[1, 2]] {
@@ -208,11 +208,11 @@ mod tests {
     #[test]
     fn a_writable_key_file_gets_the_change_and_ends_the_saved_keys() {
         let (secret, data) = (Dir::new(), Dir::new());
-        let (mut store, before) = start(&[1], Some(&data.0)).unwrap();
+        let (mut store, before) = start(&[1], Some(data.0.path())).unwrap();
         store.save(&before, &ring(&[1, 2])).unwrap();
         let path = secret.file(&text(&[1, 2]));
         let (file, keys, _) = KeyFile::open(&path).unwrap();
-        let (mut store, before) = KeyStore::open(file, &keys, Some(&data.0)).unwrap();
+        let (mut store, before) = KeyStore::open(file, &keys, Some(data.0.path())).unwrap();
         store.save(&before, &ring(&[1])).unwrap();
         assert_eq!(KeyFile::open(&path).unwrap().1, ring(&[1]));
         assert_eq!(keys_at_start(&[1], &data), ring(&[1]));
@@ -228,7 +228,7 @@ mod tests {
     #[test]
     fn the_keyring_of_the_key_file_is_remembered_through_any_number_of_changes() {
         let data = Dir::new();
-        let (mut store, mut before) = start(&[0], Some(&data.0)).unwrap();
+        let (mut store, mut before) = start(&[0], Some(data.0.path())).unwrap();
         for byte in 1..=140 {
             let after = ring(&(byte..byte + 16).collect::<Vec<_>>());
             store.save(&before, &after).unwrap();
@@ -241,12 +241,12 @@ mod tests {
     #[test]
     fn saved_keys_of_this_format_are_read_and_damaged_ones_are_refused() {
         let data = Dir::new();
-        let path = data.0.join(SAVED_KEYS);
+        let path = data.0.path().join(SAVED_KEYS);
         let old = fingerprints(&ring(&[1]));
         fs::write(&path, format!("# supersedes {old}\n{}", text(&[2]))).unwrap();
         assert_eq!(keys_at_start(&[1], &data), ring(&[2]));
         fs::write(&path, "damaged\n").unwrap();
-        let refused = start(&[1], Some(&data.0)).unwrap_err().to_string();
+        let refused = start(&[1], Some(data.0.path())).unwrap_err().to_string();
         assert!(refused.contains("gossip.keys:1"), "{refused}");
     }
 }

@@ -431,7 +431,8 @@ mod tests {
 
     #[test]
     fn dns_servers_are_read_from_resolv_conf() {
-        let path = std::env::temp_dir().join(format!("kv-demo-resolv-{}", std::process::id()));
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("resolv");
         let read = |text: &str| {
             fs::write(&path, text).unwrap();
             read_resolv_conf(&path)

@@ -3,29 +3,12 @@
 use std::sync::mpsc;
 
 use kv_store::{Limits, Now, Origin, SetOptions, Store};
+use tempfile::{TempDir, tempdir};
 
 use super::*;
 
-/// A temporary directory, removed on drop.
-struct Folder(PathBuf);
-
-impl Folder {
-    fn new(name: &str) -> Self {
-        let folder = std::env::temp_dir().join(format!("rumormill-{name}-{}", std::process::id()));
-        let _ = fs::remove_dir_all(&folder);
-        fs::create_dir_all(&folder).unwrap();
-        Self(folder)
-    }
-}
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
-    }
-}
-
-fn open(folder: &Folder, fsync: Fsync) -> Result<(Disk, Saved), DiskError> {
-    Disk::open(&folder.0, fsync, |_, _| ())
+fn open(folder: &TempDir, fsync: Fsync) -> Result<(Disk, Saved), DiskError> {
+    Disk::open(folder.path(), fsync, |_, _| ())
 }
 
 fn store(saved: Saved) -> Store {
@@ -35,19 +18,19 @@ fn store(saved: Saved) -> Store {
 
 #[test]
 fn copies_of_damaged_stores_do_not_replace_each_other() {
-    let folder = Folder::new("copies");
+    let folder = tempdir().unwrap();
     for name in ["store.redb.damaged", "store.redb.damaged-2", "store.redb.damaged-3"] {
-        let copy = copy_of_damaged(&folder.0.join(FILE));
-        assert_eq!(copy, folder.0.join(name));
+        let copy = copy_of_damaged(&folder.path().join(FILE));
+        assert_eq!(copy, folder.path().join(name));
         fs::write(copy, name).unwrap();
     }
 }
 
 #[test]
 fn a_store_of_format_1_opens_whole() {
-    let folder = Folder::new("format-1");
+    let folder = tempdir().unwrap();
     let file = include_bytes!("../../tests/stores/format-1.redb");
-    fs::write(folder.0.join(FILE), file).unwrap();
+    fs::write(folder.path().join(FILE), file).unwrap();
     let (_disk, saved) = open(&folder, Fsync::No).unwrap();
     assert!(!saved.is_whole, "it is a copy, and may lack what its node wrote since");
     let store = store(saved);
@@ -68,9 +51,9 @@ fn check_released_store(released: &Path) {
     use kv_store::CollectionKind::{Hash, Set, Sorted};
 
     println!("opening {}", released.display());
-    let folder = Folder::new("released");
+    let folder = tempdir().unwrap();
     for file in [FILE, WATERMARK_FILE] {
-        fs::copy(released.join(file), folder.0.join(file)).unwrap();
+        fs::copy(released.join(file), folder.path().join(file)).unwrap();
     }
     let (_disk, saved) = open(&folder, Fsync::No).unwrap();
     let mut store = store(saved);
@@ -117,8 +100,8 @@ fn the_roster_of_release_0_1_7_is_read() {
         \x06server\x0f127.0.0.1:16544\x01\x80\xa3\x05\
         \x07visitor\x0f127.0.0.1:16774\x02\xf3\xa1\x05";
 
-    let folder = Folder::new("released-roster");
-    let path = folder.0.join(FILE);
+    let folder = tempdir().unwrap();
+    let path = folder.path().join(FILE);
     fs::write(&path, include_bytes!("../../tests/stores/0.1.7/store.redb")).unwrap();
     // A copy of a store drops its roster, so we pass the creation time of the original file.
     let content = read_content(&Database::create(&path).unwrap(), "1798869622150073452").unwrap();
@@ -128,7 +111,7 @@ fn the_roster_of_release_0_1_7_is_read() {
 #[test]
 fn writes_survive_a_restart_with_every_fsync_policy() {
     for fsync in [Fsync::Always, Fsync::Everysec, Fsync::No] {
-        let folder = Folder::new(&format!("sync-{fsync:?}"));
+        let folder = tempdir().unwrap();
         let own = Origin { name: (*b"n").into(), generation: 1 };
         let mut written = Store::new(own, Limits::default(), [1; 16]);
         written.keep_changes();
@@ -151,21 +134,22 @@ fn writes_survive_a_restart_with_every_fsync_policy() {
 
 #[test]
 fn a_roster_survives_a_restart_but_not_a_copy() {
-    let (folder, copy) = (Folder::new("roster"), Folder::new("roster-copy"));
+    let (folder, copy) = (tempdir().unwrap(), tempdir().unwrap());
     open(&folder, Fsync::No).unwrap().0.save_roster("members".into());
     assert_eq!(open(&folder, Fsync::No).unwrap().0.roster, "members");
-    fs::copy(folder.0.join(FILE), copy.0.join(FILE)).unwrap();
+    fs::copy(folder.path().join(FILE), copy.path().join(FILE)).unwrap();
     // Some file systems have no creation times, or only coarse ones.
-    let is_recognisable = creation_time(&folder.0.join(FILE)) != creation_time(&copy.0.join(FILE));
+    let is_recognisable =
+        creation_time(&folder.path().join(FILE)) != creation_time(&copy.path().join(FILE));
     assert_eq!(open(&copy, Fsync::No).unwrap().0.roster.is_empty(), is_recognisable);
 }
 
 #[test]
 fn a_vote_is_synced_at_once() {
-    let folder = Folder::new("ballot");
+    let folder = tempdir().unwrap();
     let (saved, is_saved) = mpsc::channel();
     let (mut disk, content) =
-        Disk::open(&folder.0, Fsync::No, move |number, _| saved.send(number).unwrap()).unwrap();
+        Disk::open(folder.path(), Fsync::No, move |number, _| saved.send(number).unwrap()).unwrap();
     assert!(content.ballot.is_empty());
     let number = disk.write_ballot(Bytes::from_static(b"b in epoch 3"));
     // The usual 30 s would be too late: a candidate is waiting for the vote.
@@ -175,31 +159,32 @@ fn a_vote_is_synced_at_once() {
 }
 
 /// Returns the stored ballot, and whether that ballot may be outdated.
-fn open_vote(folder: &Folder) -> (Bytes, bool) {
+fn open_vote(folder: &TempDir) -> (Bytes, bool) {
     let (disk, saved) = open(folder, Fsync::No).unwrap();
     (saved.ballot, disk.copy_id.is_some())
 }
 
 #[test]
 fn a_vote_is_outdated_in_a_copy_and_after_the_store_was_deleted() {
-    let (folder, copy) = (Folder::new("own-ballot"), Folder::new("copied-ballot"));
+    let (folder, copy) = (tempdir().unwrap(), tempdir().unwrap());
     assert_eq!(open_vote(&folder), (Bytes::new(), false));
     open(&folder, Fsync::No).unwrap().0.write_ballot("a vote".into());
     // The copy is made while the store is open, so it lacks the marker of a clean shutdown.
     let (disk, _) = open(&folder, Fsync::No).unwrap();
-    fs::copy(folder.0.join(FILE), copy.0.join(FILE)).unwrap();
+    fs::copy(folder.path().join(FILE), copy.path().join(FILE)).unwrap();
     drop(disk);
     assert_eq!(open_vote(&folder), ("a vote".into(), false));
-    let has_creation_times = !creation_time(&copy.0.join(FILE)).is_empty();
+    let has_creation_times = !creation_time(&copy.path().join(FILE)).is_empty();
     assert_eq!(open_vote(&copy), ("a vote".into(), has_creation_times));
-    fs::remove_file(folder.0.join(FILE)).unwrap();
+    fs::remove_file(folder.path().join(FILE)).unwrap();
     assert_eq!(open_vote(&folder), (Bytes::new(), true));
 }
 
 #[test]
 fn a_copied_store_without_a_vote_is_remembered_until_the_next_vote() {
-    let folder = Folder::new("lost-ballot");
-    fs::write(folder.0.join(FILE), include_bytes!("../../tests/stores/format-1.redb")).unwrap();
+    let folder = tempdir().unwrap();
+    fs::write(folder.path().join(FILE), include_bytes!("../../tests/stores/format-1.redb"))
+        .unwrap();
     for _ in 0..2 {
         assert_eq!(open_vote(&folder), (Bytes::new(), true));
     }
@@ -209,8 +194,8 @@ fn a_copied_store_without_a_vote_is_remembered_until_the_next_vote() {
 
 #[test]
 fn a_copy_is_known_to_have_run_without_voting_until_it_is_replaced() {
-    let folder = Folder::new("idle-copy");
-    let path = folder.0.join(FILE);
+    let folder = tempdir().unwrap();
+    let path = folder.path().join(FILE);
     fs::write(&path, include_bytes!("../../tests/stores/format-1.redb")).unwrap();
     let was_idle = || {
         let (disk, _) = open(&folder, Fsync::No).unwrap();
@@ -230,12 +215,12 @@ fn a_copy_is_known_to_have_run_without_voting_until_it_is_replaced() {
 
 #[test]
 fn a_half_created_file_is_replaced_only_under_its_temporary_name() {
-    let folder = Folder::new("half-created");
-    let unfinished = folder.0.join("store.redb.creating");
+    let folder = tempdir().unwrap();
+    let unfinished = folder.path().join("store.redb.creating");
     fs::write(&unfinished, [0; 8_192]).unwrap();
     drop(open(&folder, Fsync::No).unwrap());
     assert!(!unfinished.exists());
-    fs::write(folder.0.join(FILE), [0; 8_192]).unwrap();
+    fs::write(folder.path().join(FILE), [0; 8_192]).unwrap();
     assert!(matches!(open(&folder, Fsync::No), Err(DiskError::Damaged { .. })));
 }
 
@@ -261,8 +246,8 @@ fn a_corrupt_file_is_rejected_with_the_fix() {
             file[offset + 1] = b'4';
         }
     }
-    let folder = Folder::new("changed");
-    fs::write(folder.0.join(FILE), file).unwrap();
+    let folder = tempdir().unwrap();
+    fs::write(folder.path().join(FILE), file).unwrap();
     let error = open(&folder, Fsync::No).unwrap_err().to_string();
     assert!(error.contains("is damaged") && error.contains("`mv "), "{error}");
 }
@@ -270,10 +255,10 @@ fn a_corrupt_file_is_rejected_with_the_fix() {
 #[test]
 fn a_truncated_file_opens_or_is_rejected_with_the_fix() {
     let file = include_bytes!("../../tests/stores/format-1.redb");
-    let folder = Folder::new("cut");
+    let folder = tempdir().unwrap();
     let lengths = (0..file.len()).step_by(4_096).flat_map(|len| [len, len + 1]);
     for len in lengths {
-        fs::write(folder.0.join(FILE), &file[..len]).unwrap();
+        fs::write(folder.path().join(FILE), &file[..len]).unwrap();
         match open(&folder, Fsync::No) {
             Ok((_, saved)) => {
                 assert!(saved.known.is_empty() || store(saved).len() <= 3, "{len}");
@@ -290,7 +275,7 @@ fn a_truncated_file_opens_or_is_rejected_with_the_fix() {
 #[test]
 fn a_rolled_back_store_opens_only_if_members_are_known() {
     for others in [vec![], vec!["127.0.0.1:7946".parse().unwrap()]] {
-        let folder = Folder::new(&format!("fell-back-{}", others.len()));
+        let folder = tempdir().unwrap();
         let own = Origin { name: (*b"n").into(), generation: 1 };
         let mut written = Store::new(own, Limits::default(), [1; 16]);
         written.keep_changes();
@@ -298,7 +283,7 @@ fn a_rolled_back_store_opens_only_if_members_are_known() {
         for number in 0..3_u64 {
             let (mut disk, _) = open(&folder, Fsync::Always).unwrap();
             if number == 2 {
-                older = fs::read(folder.0.join(FILE)).unwrap();
+                older = fs::read(folder.path().join(FILE)).unwrap();
             }
             let now = Now { wall_ms: 1_700_000_000_000 + number, steady_ms: number };
             written.set(now, b"key", number.to_string().as_bytes(), SetOptions::default()).unwrap();
@@ -306,11 +291,11 @@ fn a_rolled_back_store_opens_only_if_members_are_known() {
             disk.save_members(others.clone());
             drop(disk);
         }
-        fs::write(folder.0.join(FILE), older).unwrap();
+        fs::write(folder.path().join(FILE), older).unwrap();
         if others.is_empty() {
             let error = open(&folder, Fsync::Always).unwrap_err().to_string();
             assert!(error.contains("is damaged") && error.contains("`rm "), "{error}");
-            fs::remove_file(folder.0.join(WATERMARK_FILE)).unwrap();
+            fs::remove_file(folder.path().join(WATERMARK_FILE)).unwrap();
         }
         let (_disk, saved) = open(&folder, Fsync::Always).unwrap();
         assert!(others.is_empty() || !saved.is_whole);
@@ -320,25 +305,25 @@ fn a_rolled_back_store_opens_only_if_members_are_known() {
 
 #[test]
 fn damage_to_the_first_commit_does_not_pass_for_a_new_store() {
-    let (folder, crashed) = (Folder::new("first-commit"), Folder::new("first-commit-crashed"));
+    let (folder, crashed) = (tempdir().unwrap(), tempdir().unwrap());
     let (synced, progress) = mpsc::channel();
     let (mut disk, _) =
-        Disk::open(&folder.0, Fsync::Always, move |count, _| _ = synced.send(count)).unwrap();
+        Disk::open(folder.path(), Fsync::Always, move |count, _| _ = synced.send(count)).unwrap();
     let (mut written, now) = (new_store(), Now { wall_ms: 1_700_000_000_000, steady_ms: 0 });
     written.keep_changes();
     written.set(now, b"key", b"precious", SetOptions::default()).unwrap();
     disk.write(written.take_changes().unwrap());
     assert!(progress.iter().any(|count| count > 0));
-    let mut bytes = fs::read(folder.0.join(FILE)).unwrap();
+    let mut bytes = fs::read(folder.path().join(FILE)).unwrap();
     let at = bytes.windows(8).position(|it| it == b"precious").unwrap();
     bytes[at] ^= 1;
-    fs::write(crashed.0.join(FILE), bytes).unwrap();
-    fs::copy(folder.0.join(WATERMARK_FILE), crashed.0.join(WATERMARK_FILE)).unwrap();
+    fs::write(crashed.path().join(FILE), bytes).unwrap();
+    fs::copy(folder.path().join(WATERMARK_FILE), crashed.path().join(WATERMARK_FILE)).unwrap();
     assert!(matches!(open(&crashed, Fsync::Always), Err(DiskError::Lost { .. })));
 }
 
 /// Opens the store, changes it, and closes it cleanly.
-fn change(folder: &Folder, store: &mut Store, change: impl FnOnce(&mut Store, Now)) {
+fn change(folder: &TempDir, store: &mut Store, change: impl FnOnce(&mut Store, Now)) {
     let (mut disk, _) = open(folder, Fsync::Always).unwrap();
     let steady_ms = store.last_write();
     store.keep_changes();
@@ -352,27 +337,27 @@ fn new_store() -> Store {
 
 #[test]
 fn a_restored_backup_opens_as_a_copy_and_is_not_called_damaged() {
-    let (folder, mut written) = (Folder::new("backup"), new_store());
+    let (folder, mut written) = (tempdir().unwrap(), new_store());
     let mut set = |value: &[u8]| {
         change(&folder, &mut written, |store, now| {
             store.set(now, b"key", value, SetOptions::default()).unwrap();
         });
-        fs::read(folder.0.join(FILE)).unwrap()
+        fs::read(folder.path().join(FILE)).unwrap()
     };
     let backup = set(b"old");
     set(b"new");
     // As with `cp`, the file keeps its creation time.
-    fs::write(folder.0.join(FILE), backup).unwrap();
+    fs::write(folder.path().join(FILE), backup).unwrap();
     let (disk, saved) = open(&folder, Fsync::Always).unwrap();
     assert!(!saved.is_whole, "the node would use its sequence numbers a second time");
     assert_eq!(store(saved).get(b"key"), Some("old".into()));
     // The node crashes before its first write.
-    let crashed = Folder::new("backup-crashed");
+    let crashed = tempdir().unwrap();
     for name in [FILE, WATERMARK_FILE] {
-        fs::copy(folder.0.join(name), crashed.0.join(name)).unwrap();
+        fs::copy(folder.path().join(name), crashed.path().join(name)).unwrap();
     }
     drop(disk);
-    assert_eq!(fs::read_dir(&folder.0).unwrap().count(), 2, "nothing is copied aside");
+    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 2, "nothing is copied aside");
     for folder in [&crashed, &folder] {
         assert_eq!(store(open(folder, Fsync::Always).unwrap().1).get(b"key"), Some("old".into()));
     }
@@ -380,7 +365,7 @@ fn a_restored_backup_opens_as_a_copy_and_is_not_called_damaged() {
 
 #[test]
 fn the_file_shrinks_at_the_start_after_its_keys_were_deleted() {
-    let (folder, mut written) = (Folder::new("shrinks"), new_store());
+    let (folder, mut written) = (tempdir().unwrap(), new_store());
     let value = vec![7; 1_000_000];
     change(&folder, &mut written, |store, now| {
         for key in 0..100 {
@@ -396,19 +381,19 @@ fn the_file_shrinks_at_the_start_after_its_keys_were_deleted() {
             store.delete_unseen(now, &[key]).unwrap();
         }
     });
-    assert!(storage::file_len(&folder.0.join(FILE)) > 90 << 20);
+    assert!(storage::file_len(&folder.path().join(FILE)) > 90 << 20);
     let (_disk, saved) = open(&folder, Fsync::Always).unwrap();
-    assert!(storage::file_len(&folder.0.join(FILE)) < 10 << 20);
+    assert!(storage::file_len(&folder.path().join(FILE)) < 10 << 20);
     assert_eq!(store(saved).digest(), written.digest());
 }
 
 #[test]
 fn a_store_in_use_or_of_a_later_format_is_rejected() {
-    let folder = Folder::new("one");
+    let folder = tempdir().unwrap();
     let (disk, _) = open(&folder, Fsync::No).unwrap();
     assert!(matches!(open(&folder, Fsync::No), Err(DiskError::InUse { .. })));
     drop(disk);
-    let database = Database::create(folder.0.join(FILE)).unwrap();
+    let database = Database::create(folder.path().join(FILE)).unwrap();
     write_metadata(&database, FORMAT_KEY, b"3").unwrap();
     drop(database);
     let error = open(&folder, Fsync::No).unwrap_err().to_string();
@@ -419,14 +404,14 @@ fn a_store_in_use_or_of_a_later_format_is_rejected() {
 fn tombstones_do_not_keep_the_pages_of_their_values() {
     use redb::ReadableTableMetadata as _;
 
-    let (folder, mut written) = (Folder::new("sparse"), new_store());
+    let (folder, mut written) = (tempdir().unwrap(), new_store());
     let keys = || (0..1_000_u32).map(u32::to_be_bytes);
     change(&folder, &mut written, |store, now| {
         keys()
             .for_each(|key| _ = store.set(now, &key, &[7; 1_000], SetOptions::default()).unwrap());
     });
     change(&folder, &mut written, |store, now| keys().for_each(|key| _ = store.delete(now, &key)));
-    let database = Database::create(folder.0.join(FILE)).unwrap();
+    let database = Database::create(folder.path().join(FILE)).unwrap();
     let pages =
         database.begin_read().unwrap().open_table(ITEMS).unwrap().stats().unwrap().leaf_pages();
     assert!(pages < 60, "{pages} pages hold 50 kB");
@@ -434,8 +419,9 @@ fn tombstones_do_not_keep_the_pages_of_their_values() {
 
 #[test]
 fn a_store_of_format_2_opens_whole() {
-    let folder = Folder::new("format-2");
-    fs::write(folder.0.join(FILE), include_bytes!("../../tests/stores/format-2.redb")).unwrap();
+    let folder = tempdir().unwrap();
+    fs::write(folder.path().join(FILE), include_bytes!("../../tests/stores/format-2.redb"))
+        .unwrap();
     let store = store(open(&folder, Fsync::No).unwrap().1);
     let values = [b"k1", b"k2", b"k3"].map(|key| store.get(key));
     assert_eq!((values, store.deleted()), ([Some("v1".into()), None, Some("v3".into())], 1));

@@ -446,10 +446,10 @@ mod tests {
 
     #[test]
     fn a_write_to_a_full_disk_is_retried() {
-        let folder = std::env::temp_dir().join(format!("rumormill-full-{}", std::process::id()));
-        let open = || Disk::open(&folder, Fsync::Always, |_, _| ()).unwrap();
+        let folder = tempfile::tempdir().unwrap();
+        let open = || Disk::open(folder.path(), Fsync::Always, |_, _| ()).unwrap();
         drop(open());
-        let path = folder.join(FILE);
+        let path = folder.path().join(FILE);
         let full = FullDisk::default();
         let is_full = full.is_full.clone();
         let database = Database::builder().create_with_backend(full).unwrap();
@@ -457,7 +457,7 @@ mod tests {
         let (on_synced, reports) = mpsc::channel();
         let on_synced = move |number, error| on_synced.send((number, error)).unwrap();
         let (free_space, creation_time) = (FreeSpace::of(&path), creation_time(&path));
-        let (watermark, _) = Watermark::open(&folder.join("another")).unwrap();
+        let (watermark, _) = Watermark::open(&folder.path().join("another")).unwrap();
         let position = Position::default();
         let files = Files { database, path, creation_time, watermark, position };
         let writer = Writer::new(files, Fsync::Always, free_space, on_synced).unwrap();
@@ -470,6 +470,5 @@ mod tests {
         assert_eq!(next(), (1, None));
         drop(writer);
         assert_eq!(open().1.ballot, ballot);
-        fs::remove_dir_all(&folder).unwrap();
     }
 }

@@ -71,29 +71,28 @@ mod tests {
 
     #[test]
     fn the_file_of_release_0_1_7_is_read() {
-        let name = format!("rumormill-released-uptime-{}", std::process::id());
-        let folder = std::env::temp_dir().join(name);
-        fs::create_dir(&folder).unwrap();
-        fs::write(folder.join(FILE), include_bytes!("../../tests/stores/0.1.7/node.uptime"))
+        let folder = tempfile::tempdir().unwrap();
+        fs::write(folder.path().join(FILE), include_bytes!("../../tests/stores/0.1.7/node.uptime"))
             .unwrap();
-        assert_eq!(UptimeFile::read(&folder).since, Duration::from_millis(1_798_869_622_149));
-        fs::remove_dir_all(folder).unwrap();
+        assert_eq!(UptimeFile::read(folder.path()).since, Duration::from_millis(1_798_869_622_149));
     }
 
     #[test]
     fn only_a_quick_restart_continues_the_uptime() {
-        let folder = std::env::temp_dir().join(format!("rumormill-uptime-{}", std::process::id()));
-        fs::create_dir(&folder).unwrap();
+        let folder = tempfile::tempdir().unwrap();
         let began = wall_clock();
-        assert!(UptimeFile::read(&folder).since >= began, "a first start");
-        fs::write(folder.join(crate::disk::FILE), "").unwrap();
-        assert_eq!(UptimeFile::read(&folder).since, Duration::ZERO, "an upgrade from 0.1.6");
-        fs::write(folder.join(FILE), "1 5000\n").unwrap();
-        UptimeFile::read(&folder).keep().unwrap();
-        assert_eq!(UptimeFile::read(&folder).since, Duration::from_secs(5), "two quick restarts");
-        let file = File::options().write(true).open(folder.join(FILE)).unwrap();
+        assert!(UptimeFile::read(folder.path()).since >= began, "a first start");
+        fs::write(folder.path().join(crate::disk::FILE), "").unwrap();
+        assert_eq!(UptimeFile::read(folder.path()).since, Duration::ZERO, "an upgrade from 0.1.6");
+        fs::write(folder.path().join(FILE), "1 5000\n").unwrap();
+        UptimeFile::read(folder.path()).keep().unwrap();
+        assert_eq!(
+            UptimeFile::read(folder.path()).since,
+            Duration::from_secs(5),
+            "two quick restarts"
+        );
+        let file = File::options().write(true).open(folder.path().join(FILE)).unwrap();
         file.set_modified(SystemTime::UNIX_EPOCH + began - 2 * GAP_MAX).unwrap();
-        assert!(UptimeFile::read(&folder).since >= began, "a power cut");
-        fs::remove_dir_all(folder).unwrap();
+        assert!(UptimeFile::read(folder.path()).since >= began, "a power cut");
     }
 }

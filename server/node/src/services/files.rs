@@ -304,30 +304,24 @@ impl DefinitionFolder {
 
 #[cfg(test)]
 mod tests {
+    use tempfile::TempDir;
+
     use super::*;
 
     /// A folder of one test.
-    struct TempFolder(PathBuf);
+    struct TempFolder(TempDir);
 
     impl TempFolder {
-        fn new(name: &str) -> Self {
-            let path = std::env::temp_dir().join(format!("kv-demo-{name}-{}", std::process::id()));
-            fs::create_dir_all(&path).unwrap();
-            Self(path)
+        fn new() -> Self {
+            Self(TempDir::new().unwrap())
         }
 
         fn write_web(&self, file: &str, port: u16) {
             fs::write(
-                self.0.join(file),
+                self.0.path().join(file),
                 format!(r#"{{"service": {{"name": "web", "port": {port}}}}}"#),
             )
             .unwrap();
-        }
-    }
-
-    impl Drop for TempFolder {
-        fn drop(&mut self) {
-            let _ = fs::remove_dir_all(&self.0);
         }
     }
 
@@ -347,38 +341,38 @@ mod tests {
 
     #[test]
     fn a_file_with_only_comments_defines_nothing() {
-        let files = TempFolder::new("comments");
+        let files = TempFolder::new();
         files.write_web("a.hcl", 1);
-        let mut folder = DefinitionFolder::open(&files.0, false).unwrap();
+        let mut folder = DefinitionFolder::open(files.0.path(), false).unwrap();
         assert_eq!(changes(&mut folder), [Some(1)]);
-        fs::write(files.0.join("a.hcl"), "").unwrap();
+        fs::write(files.0.path().join("a.hcl"), "").unwrap();
         assert_eq!(settle(&mut folder), []);
-        fs::write(files.0.join("a.hcl"), "# service { name = \"web\" }\n").unwrap();
+        fs::write(files.0.path().join("a.hcl"), "# service { name = \"web\" }\n").unwrap();
         assert_eq!(settle(&mut folder), [None]);
     }
 
     #[test]
     fn a_service_in_two_files_is_removed_with_the_last_one() {
-        let files = TempFolder::new("two-files");
+        let files = TempFolder::new();
         files.write_web("a.json", 1);
         files.write_web("b.json", 22);
-        let mut folder = DefinitionFolder::open(&files.0, false).unwrap();
+        let mut folder = DefinitionFolder::open(files.0.path(), false).unwrap();
         assert_eq!(changes(&mut folder), [Some(22)]);
         assert!(folder.merged.unused[0].contains("b.json: its service \"web\" replaces that of"));
-        fs::remove_file(files.0.join("b.json")).unwrap();
+        fs::remove_file(files.0.path().join("b.json")).unwrap();
         assert_eq!(settle(&mut folder), [Some(1)]);
         assert_eq!(settle(&mut folder), [], "nothing has changed");
-        fs::remove_file(files.0.join("a.json")).unwrap();
+        fs::remove_file(files.0.path().join("a.json")).unwrap();
         assert_eq!(settle(&mut folder), [None]);
     }
 
     #[test]
     fn half_written_files_are_ignored() {
-        let files = TempFolder::new("settled");
-        let file = files.0.join("web.toml");
+        let files = TempFolder::new();
+        let file = files.0.path().join("web.toml");
         let text = "[service]\nname = \"web\"\nport = 8080\n";
         fs::write(&file, text).unwrap();
-        let mut folder = DefinitionFolder::open(&files.0, false).unwrap();
+        let mut folder = DefinitionFolder::open(files.0.path(), false).unwrap();
         assert_eq!(changes(&mut folder), [Some(8080)]);
         // The file is rewritten in parts, each of which lasts for two scans.
         for len in [0, text.len() - 3, text.len()] {
@@ -397,9 +391,9 @@ mod tests {
     fn a_service_beyond_a_limit_makes_its_file_invalid() {
         use serde_json::json;
 
-        let files = TempFolder::new("limits");
-        let file = files.0.join("web.json");
-        let open_error = || DefinitionFolder::open(&files.0, false).unwrap_err().to_string();
+        let files = TempFolder::new();
+        let file = files.0.path().join("web.json");
+        let open_error = || DefinitionFolder::open(files.0.path(), false).unwrap_err().to_string();
         let tags: Vec<_> = (0..65).map(|it| it.to_string()).collect();
         let meta: BTreeMap<_, _> = (0..40).map(|it| (it.to_string(), "x".repeat(500))).collect();
         let check = |it| json!({"name": format!("c{it}"), "service_id": "web", "ttl": "1m"});
@@ -410,7 +404,7 @@ mod tests {
             json!({"name": "web", "checks": vec![json!({"ttl": "1m"}); 33]}),
         ] {
             files.write_web("web.json", 1);
-            let mut folder = DefinitionFolder::open(&files.0, false).unwrap();
+            let mut folder = DefinitionFolder::open(files.0.path(), false).unwrap();
             assert_eq!(changes(&mut folder), [Some(1)]);
             fs::write(&file, json!({ "service": service }).to_string()).unwrap();
             assert_eq!(settle(&mut folder), [], "the last valid definition stays");
@@ -419,14 +413,15 @@ mod tests {
         }
         files.write_web("web.json", 1);
         let checks: Vec<_> = (0..33).map(check).collect();
-        fs::write(files.0.join("checks.json"), json!({ "checks": checks }).to_string()).unwrap();
+        fs::write(files.0.path().join("checks.json"), json!({ "checks": checks }).to_string())
+            .unwrap();
         assert!(open_error().contains("web.json: "), "{}", open_error());
     }
 
     #[test]
     fn a_reload_does_not_wait_and_renews_unchanged_files() {
-        let files = TempFolder::new("reload");
-        let mut folder = DefinitionFolder::open(&files.0, false).unwrap();
+        let files = TempFolder::new();
+        let mut folder = DefinitionFolder::open(files.0.path(), false).unwrap();
         files.write_web("a.json", 1);
         for _ in 0..2 {
             folder.reload();

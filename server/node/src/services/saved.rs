@@ -344,36 +344,29 @@ impl PendingSave {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use tempfile::TempDir;
 
     use super::super::registration::Registration;
     use super::*;
 
     /// A data folder of one test.
-    struct Folder(PathBuf);
+    struct Folder(TempDir);
 
     impl Folder {
-        fn new(name: &str) -> Self {
-            let path = std::env::temp_dir().join(format!("kv-node-{name}-{}", std::process::id()));
-            fs::create_dir_all(&path).unwrap();
-            Self(path)
+        fn new() -> Self {
+            Self(TempDir::new().unwrap())
         }
 
         fn write(&self, text: impl AsRef<[u8]>) {
-            fs::write(self.0.join(FILE), text).unwrap();
+            fs::write(self.0.path().join(FILE), text).unwrap();
         }
 
         fn text(&self) -> String {
-            fs::read_to_string(self.0.join(FILE)).unwrap()
+            fs::read_to_string(self.0.path().join(FILE)).unwrap()
         }
 
         fn names(&self) -> Vec<String> {
-            load(&self.0).unwrap().into_iter().map(|service| service.id).collect()
-        }
-    }
-
-    impl Drop for Folder {
-        fn drop(&mut self) {
-            let _ = fs::remove_dir_all(&self.0);
+            load(self.0.path()).unwrap().into_iter().map(|service| service.id).collect()
         }
     }
 
@@ -386,10 +379,10 @@ mod tests {
 
     #[test]
     fn a_change_is_not_acknowledged_until_the_disk_takes_it() {
-        let folder = Folder::new("services-failing");
-        let obstacle = folder.0.join("services.json.new");
+        let folder = Folder::new();
+        let obstacle = folder.0.path().join("services.json.new");
         fs::create_dir(&obstacle).unwrap();
-        let writer = ServiceWriter::start(&folder.0, &[]).unwrap();
+        let writer = ServiceWriter::start(folder.0.path(), &[]).unwrap();
         let register = || writer.save(&service("web")).0.unwrap().blocking_recv().unwrap();
         assert!(register().is_err());
         assert!(
@@ -403,7 +396,8 @@ mod tests {
 
     /// Saves changes fast enough that the file is not rewritten in between.
     fn save(folder: &Folder, changes: &[(&str, bool)]) {
-        let writer = ServiceWriter::start(&folder.0, &load(&folder.0).unwrap()).unwrap();
+        let writer =
+            ServiceWriter::start(folder.0.path(), &load(folder.0.path()).unwrap()).unwrap();
         for (name, is_there) in changes {
             let entry = if *is_there { service(name) } else { SavedEntry::removal(name) };
             writer.save(&entry).0.unwrap().blocking_recv().unwrap().unwrap();
@@ -412,13 +406,13 @@ mod tests {
 
     #[test]
     fn services_outlive_the_writer() {
-        let folder = Folder::new("saved");
-        assert_eq!(load(&folder.0).unwrap(), []);
+        let folder = Folder::new();
+        assert_eq!(load(folder.0.path()).unwrap(), []);
         save(&folder, &[("gone", false)]);
-        assert!(!folder.0.join(FILE).exists(), "there was nothing to save");
+        assert!(!folder.0.path().join(FILE).exists(), "there was nothing to save");
         save(&folder, &[("web", true), ("db", true), ("web", true), ("db", false), ("api", true)]);
         assert_eq!(folder.names(), ["api", "web"]);
-        assert_eq!(load(&folder.0).unwrap()[1], service("web"));
+        assert_eq!(load(folder.0.path()).unwrap()[1], service("web"));
         save(&folder, &[("api", false)]);
         assert_eq!(folder.names(), ["web"]);
     }
@@ -428,9 +422,9 @@ mod tests {
         let recorded = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stores");
         let paths = fs::read_dir(recorded).unwrap().map(|entry| entry.unwrap().path());
         for released in paths.filter(|path| path.is_dir()) {
-            let folder = Folder::new("saved-released");
+            let folder = Folder::new();
             folder.write(fs::read_to_string(released.join("services.json")).unwrap());
-            let web = Registration::from_saved(load(&folder.0).unwrap().remove(0)).unwrap();
+            let web = Registration::from_saved(load(folder.0.path()).unwrap().remove(0)).unwrap();
             let service = web.definition().unwrap().service();
             assert_eq!((&*service.id, service.port), ("web", 8080), "{released:?}");
         }
@@ -438,7 +432,7 @@ mod tests {
 
     #[test]
     fn files_of_all_versions_can_be_read() {
-        let folder = Folder::new("saved-formats");
+        let folder = Folder::new();
         folder.write(
             r#"{"format": 1, "services": [{
             "id": "web-1", "name": "web", "tags": ["v2"], "port": 80, "address": "0.0.0.0", "meta": {"Owner": "me"},
@@ -449,7 +443,7 @@ mod tests {
             ]
         }]}"#,
         );
-        let first = load(&folder.0).unwrap();
+        let first = load(folder.0.path()).unwrap();
         let web = Registration::from_saved(first[0].clone()).unwrap();
         let (service, checks) = (web.definition().unwrap().service(), web.checks());
         assert_eq!(
@@ -463,12 +457,12 @@ mod tests {
         );
         save(&folder, &[]);
         assert!(folder.text().starts_with("{\"sum\":"), "it has checksums now");
-        assert_eq!(load(&folder.0).unwrap(), first);
+        assert_eq!(load(folder.0.path()).unwrap(), first);
         let with_line = |format, line: Value| {
             folder.write(
                 to_line(&Header { format, services: 1 }).unwrap() + &to_line(&line).unwrap(),
             );
-            load(&folder.0).unwrap().remove(0)
+            load(folder.0.path()).unwrap().remove(0)
         };
         assert_eq!(
             with_line(2, json!({"id": "web", "service": {"name": "web", "port": 8080}})),
@@ -487,14 +481,14 @@ mod tests {
         let later = to_line(&Header { format: FORMAT + 1, services: 0 }).unwrap();
         for text in [r#"{"format": 9, "services": []}"#, &later] {
             folder.write(text);
-            let why = load(&folder.0).unwrap_err().to_string();
+            let why = load(folder.0.path()).unwrap_err().to_string();
             assert!(why.contains("reads format 3") && why.contains("move the file away"), "{why}");
         }
     }
 
     #[test]
     fn damaged_files_are_refused_and_incomplete_writes_dropped() {
-        let folder = Folder::new("saved-damage");
+        let folder = Folder::new();
         save(&folder, &[("web", true)]);
         save(&folder, &[("db", true)]);
         let whole = folder.text().into_bytes();
@@ -504,11 +498,11 @@ mod tests {
             let mut damaged = whole.clone();
             damaged[offset] ^= 1;
             folder.write(&damaged);
-            assert!(load(&folder.0).is_err(), "byte {offset}");
+            assert!(load(folder.0.path()).is_err(), "byte {offset}");
         }
         for len in 0..whole.len() {
             folder.write(&whole[..len]);
-            let read = load(&folder.0).map(|services| services.len()).ok();
+            let read = load(folder.0.path()).map(|services| services.len()).ok();
             assert_eq!(read, (len >= end).then_some(1), "{len} bytes");
         }
         let zeros = [&whole[..end], &[0; 100]].concat();
@@ -520,9 +514,9 @@ mod tests {
     #[test]
     fn other_users_cannot_read_the_file() {
         use std::os::unix::fs::PermissionsExt as _;
-        let folder = Folder::new("saved-mode");
+        let folder = Folder::new();
         folder.write(r#"{"format": 1, "services": []}"#);
-        let path = folder.0.join(FILE);
+        let path = folder.0.path().join(FILE);
         let mode = || fs::metadata(&path).unwrap().permissions().mode() & 0o777;
         for file in [path.clone(), path.with_extension("json.new")] {
             fs::write(&file, r#"{"format": 1, "services": []}"#).unwrap();
