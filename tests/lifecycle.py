@@ -109,7 +109,7 @@ def decommissioned_node_moves(context: Context) -> None:
     mover.start()
     mover.wait_ready()
     expect(mover.get("/members").json()["live"] == 2, "the clusters have merged")
-    expect("remembers" not in mover.cli("doctor").text, "the node has kept its roster")
+    expect("remembers" not in mover.cli("doctor").text, "the node has kept its address book")
 
 
 def time_limit(context: Context) -> None:

@@ -31,7 +31,7 @@ def folder_of_release(context: Context, parent: str) -> Path:
 
 
 def node_store(context: Context) -> None:
-    """A node's directory with each type of value, tombstones, stripped values, a ledger, a roster and a service."""
+    """A node's directory with each type of value, tombstones, stripped values, a ledger, an address book and a service."""
     target, data = folder_of_release(context, "server/node/tests/stores"), context.folder / "data"
     node = context.node("alpha", data_dir=data)
     node.wait_ready()
@@ -68,7 +68,7 @@ def node_store(context: Context) -> None:
     time.sleep(RETIRED_WITHIN_S)
     expect(node.metrics().value("rumormill_kv_tombstone_bytes") < len(LONG_VALUE), "the values are not stripped")
 
-    # The roster gets each kind of entry: a live node, a server, and the visitor, which has left.
+    # The address book gets each kind of entry: a live node, a server, and the visitor, which has left.
     server = context.cell(["server"]).start()["server"]
     context.node("beta", join=[node, server]).wait_ready()
     wait_until(lambda: server.gossip_address.encode() in (data / "store.redb").read_bytes(), "the server is saved", 60)

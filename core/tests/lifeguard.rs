@@ -255,7 +255,7 @@ fn outlive(config: &Config, nacks: bool) -> (Cluster, Vec<u64>) {
 }
 
 #[test]
-fn a_node_whose_failures_a_witness_corroborates_is_healthy_and_probes_faster_up_to_a_limit() {
+fn a_node_whose_failures_a_responder_corroborates_is_healthy_and_probes_faster_up_to_a_limit() {
     for (streams_max, most) in [(128, 32), (1_000, 32), (16, 5)] {
         let (world, probes) = outlive(&Config { streams_max, ..probing() }, true);
         assert_eq!(world.node(0).health(), 0);

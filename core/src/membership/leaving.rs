@@ -45,7 +45,7 @@ impl Membership {
         self.seeds.clear();
         self.healer.clear();
         self.table.set_state(self.me.id, MemberState::Left, cx.now);
-        self.end_inquiry(cx);
+        self.end_arbitration(cx);
         if self.name_claim.is_lost() {
             // The leave message would apply to the name's new owner.
             self.updates.remove(self.me.id);

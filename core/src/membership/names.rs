@@ -2,7 +2,7 @@
 //!
 //! Suppose that A is a member, and B starts with the same name at another address. The members keep the name for A, and
 //! silently drop B's alive messages. B only notices that a member list has its name at another address. That address
-//! could also be B's own from before a move or a restart. So B starts an *inquiry*:
+//! could also be B's own from before a move or a restart. So B starts an *arbitration*:
 //!
 //! 1. B pings the other address, the *rival*, over a stream. Only a node with the same name answers.
 //! 2. If nobody answers, B repeats its alive message. The members accept it once they find the old address dead.
@@ -11,7 +11,7 @@
 //!
 //! With an enforced gossip key, a name [moves](super::moves) after a short silence of its owner. If A was only cut off,
 //! some or all members now have B's address, and both nodes believe that the name is theirs. Each node then *contests*
-//! the name as soon as it learns of the other node. A contest is an inquiry in which both nodes ask the same
+//! the name as soon as it learns of the other node. A contest is an arbitration in which both nodes ask the same
 //! arbiters. The loser stops answering pings, so that its members move the name to the winner.
 
 use alloc::collections::BTreeSet;
@@ -34,8 +34,8 @@ use crate::wire::stream::{PushPull, StreamMessage};
 /// Number of members asked for the owner of this node's name.
 const ARBITERS_MAX: usize = 3;
 
-/// Maximum duration of an inquiry. A join waits for the outcome, so a long probe interval must not prolong the inquiry.
-const INQUIRY_MAX: Duration = Duration::from_secs(3);
+/// Maximum duration of an arbitration. A join waits for the outcome, so a long probe interval must not prolong it.
+const ARBITRATION_MAX: Duration = Duration::from_secs(3);
 
 /// Minimum interval between two reports of name conflicts, and between two contests.
 const CONFLICT_PAUSE: Duration = Duration::from_secs(10);
@@ -61,8 +61,8 @@ pub(crate) struct NameClaim {
     owner: Option<SocketAddr>,
     /// Whether `insist_on_name` has already scheduled repetitions of our alive message.
     has_insisted: bool,
-    inquiry: Option<Inquiry>,
-    /// Seeds that have answered during the inquiry. They are reported to the application when the inquiry ends.
+    arbitration: Option<Arbitration>,
+    /// Seeds that have answered during the arbitration. They are reported to the application when the arbitration ends.
     seeds: Vec<SocketAddr>,
     /// Time of the last reported name conflict.
     conflict_reported_at: Option<Instant>,
@@ -70,16 +70,16 @@ pub(crate) struct NameClaim {
     contested_at: Option<Instant>,
 }
 
-/// A running inquiry into who owns this node's name. It pings the rival first, and then asks one arbiter at a time.
+/// A running arbitration of who owns this node's name. It pings the rival first, and then asks one arbiter at a time.
 #[derive(Debug)]
-struct Inquiry {
+struct Arbitration {
     rival: SocketAddr,
     ping: SeqNo,
     arbiters: Vec<SocketAddr>,
     /// The tally of votes: +1 for each arbiter that has the rival's address for our name, and -1 for any other answer.
     balance: i32,
     until: Instant,
-    /// Whether some members knew this node by its name when the inquiry began.
+    /// Whether some members knew this node by its name when the arbitration began.
     is_contest: bool,
 }
 
@@ -94,9 +94,9 @@ impl NameClaim {
         self.state == ClaimState::Known
     }
 
-    /// Returns whether `ping` is the sequence number of the ping that our inquiry sent to the rival.
-    pub(crate) fn is_inquiry_ping(&self, ping: SeqNo) -> bool {
-        self.inquiry.as_ref().is_some_and(|inquiry| inquiry.ping == ping)
+    /// Returns whether `ping` is the sequence number of the ping that our arbitration sent to the rival.
+    pub(crate) fn is_arbitration_ping(&self, ping: SeqNo) -> bool {
+        self.arbitration.as_ref().is_some_and(|arbitration| arbitration.ping == ping)
     }
 
     /// Downgrades `Known` to `Settled`. While we were out of contact, the members may have given our name away.
@@ -108,7 +108,7 @@ impl NameClaim {
 }
 
 impl Membership {
-    /// Checks our name in the member list with which a peer answered, and starts an inquiry if there is a rival.
+    /// Checks our name in the member list with which a peer answered, and starts an arbitration if there is a rival.
     ///
     /// `is_join` is true if the exchange is a join, for whose outcome the application is waiting.
     pub(super) fn check_own_name_in_answer(
@@ -136,7 +136,7 @@ impl Membership {
             }
         } else if let Some(rival) = addr {
             if is_join || self.name_claim.owner != addr {
-                self.start_inquiry(cx, streams, rival, list);
+                self.start_arbitration(cx, streams, rival, list);
             }
         } else {
             self.regain_name(cx);
@@ -145,7 +145,7 @@ impl Membership {
 
     /// Confirms this node's name if a partial member list (a difference) has the name at our address.
     ///
-    /// A rival in such a list can only start a contest. Any other inquiry needs the whole list to choose its arbiters.
+    /// A rival in such a list can only start a contest. Any other arbitration needs the whole list to choose its arbiters.
     pub(super) fn check_own_name_in_difference(
         &mut self,
         cx: &mut Context,
@@ -174,7 +174,7 @@ impl Membership {
         streams: &Streams,
         list: &PushPull<'_>,
     ) {
-        let is_open = self.name_claim.owner.is_none() && self.name_claim.inquiry.is_none();
+        let is_open = self.name_claim.owner.is_none() && self.name_claim.arbitration.is_none();
         if self.name_claim.state != ClaimState::New || !is_open {
             return;
         }
@@ -259,15 +259,15 @@ impl Membership {
         addrs.filter(|addr| !parties.contains(addr)).take(ARBITERS_MAX).collect()
     }
 
-    /// Starts an inquiry, because a member list has this node's name at another address.
-    fn start_inquiry(
+    /// Starts an arbitration, because a member list has this node's name at another address.
+    fn start_arbitration(
         &mut self,
         cx: &mut Context,
         streams: &mut Streams,
         rival: SocketAddr,
         list: &PushPull<'_>,
     ) {
-        if self.name_claim.inquiry.is_some() {
+        if self.name_claim.arbitration.is_some() {
             return;
         }
         let arbiters = self.arbiters(cx, rival, list);
@@ -292,7 +292,8 @@ impl Membership {
         let is_owner = claim.is_known() && !self.leaving.has_begun();
         // Our ping makes the rival contest too. Without the pause, the two would keep provoking each other.
         let is_due = claim.contested_at.is_none_or(|at| at + CONFLICT_PAUSE <= cx.now);
-        if rival == own || !trusts_claims(cx) || !is_owner || !is_due || claim.inquiry.is_some() {
+        if rival == own || !trusts_claims(cx) || !is_owner || !is_due || claim.arbitration.is_some()
+        {
             return;
         }
         claim.contested_at = Some(cx.now);
@@ -306,7 +307,7 @@ impl Membership {
         }
     }
 
-    /// Takes the first step of an inquiry. Without arbiters, a rival that answers wins.
+    /// Takes the first step of an arbitration. Without arbiters, a rival that answers wins.
     fn ping_rival(
         &mut self,
         cx: &mut Context,
@@ -316,55 +317,56 @@ impl Membership {
     ) {
         let ping = cx.pings.next();
         let balance = i32::from(arbiters.is_empty());
-        let until = cx.now + (2 * cx.params.usual_probe_interval()).min(INQUIRY_MAX);
+        let until = cx.now + (2 * cx.params.usual_probe_interval()).min(ARBITRATION_MAX);
         let is_contest = self.name_claim.is_known();
-        self.name_claim.inquiry =
-            Some(Inquiry { rival, ping, arbiters, balance, until, is_contest });
+        self.name_claim.arbitration =
+            Some(Arbitration { rival, ping, arbiters, balance, until, is_contest });
         if !self.query_name_owner(cx, streams, rival, Some(ping), until) {
-            self.on_inquiry_answer(cx, streams, rival, None);
+            self.on_arbitration_answer(cx, streams, rival, None);
         }
     }
 
-    /// Handles the answer to a query of the inquiry, or its failure.
-    pub(crate) fn on_inquiry_answer(
+    /// Handles the answer to a query of the arbitration, or its failure.
+    pub(crate) fn on_arbitration_answer(
         &mut self,
         cx: &mut Context,
         streams: &mut Streams,
         peer: SocketAddr,
         answer: Option<&StreamMessage<'_>>,
     ) {
-        let Some(mut inquiry) = self.name_claim.inquiry.take() else { return };
-        let rival = inquiry.rival;
+        let Some(mut arbitration) = self.name_claim.arbitration.take() else { return };
+        let rival = arbitration.rival;
         if let Some(StreamMessage::PushPull(list)) = answer {
-            inquiry.balance += if self.addr_of_own_name(cx, list) == Some(rival) { 1 } else { -1 };
+            arbitration.balance +=
+                if self.addr_of_own_name(cx, list) == Some(rival) { 1 } else { -1 };
         }
-        if self.name_claim.is_known() && !inquiry.is_contest {
+        if self.name_claim.is_known() && !arbitration.is_contest {
             // The claim was confirmed meanwhile.
         } else if peer == rival && !matches!(answer, Some(StreamMessage::Ack(_))) {
             self.regain_name(cx);
             // Only the first confirmation of the name ends the repetitions, and a contest comes after that.
-            if !inquiry.is_contest {
+            if !arbitration.is_contest {
                 self.insist_on_name(cx);
             }
         } else {
-            while let Some(arbiter) = inquiry.arbiters.pop() {
-                if self.query_name_owner(cx, streams, arbiter, None, inquiry.until) {
-                    self.name_claim.inquiry = Some(inquiry);
+            while let Some(arbiter) = arbitration.arbiters.pop() {
+                if self.query_name_owner(cx, streams, arbiter, None, arbitration.until) {
+                    self.name_claim.arbitration = Some(arbitration);
                     return;
                 }
             }
-            if inquiry.balance > 0 {
+            if arbitration.balance > 0 {
                 self.lose_name(cx, rival);
             } else {
                 self.regain_name(cx);
             }
         }
-        self.end_inquiry(cx);
+        self.end_arbitration(cx);
     }
 
-    /// Ends the inquiry, and reports the seeds that have answered meanwhile.
-    pub(super) fn end_inquiry(&mut self, cx: &mut Context) {
-        self.name_claim.inquiry = None;
+    /// Ends the arbitration, and reports the seeds that have answered meanwhile.
+    pub(super) fn end_arbitration(&mut self, cx: &mut Context) {
+        self.name_claim.arbitration = None;
         for seed in core::mem::take(&mut self.name_claim.seeds) {
             cx.emit(EventKind::SeedReached { seed });
         }
@@ -390,11 +392,11 @@ impl Membership {
         }
     }
 
-    /// Reports to the application that a seed has answered. If an inquiry is running, the report waits for its end.
+    /// Reports to the application that a seed has answered. If an arbitration is running, the report waits for its end.
     pub(super) fn seed_answered(&mut self, cx: &mut Context, seed: SocketAddr) {
         self.name_claim.seeds.push(seed);
-        if self.name_claim.inquiry.is_none() {
-            self.end_inquiry(cx);
+        if self.name_claim.arbitration.is_none() {
+            self.end_arbitration(cx);
         }
     }
 }

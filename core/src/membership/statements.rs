@@ -228,7 +228,7 @@ impl Membership {
         suspect: &Accusation<'_>,
         is_probe: bool,
     ) {
-        self.note_witness(from);
+        self.note_responder(from);
         // An unknown accuser can start a suspicion but cannot confirm one, so it matters only if the member is alive.
         let matters = |state| state == MemberState::Alive;
         let Some((id, accuser)) = self.resolve_accusation(cx, streams, from, suspect, matters)

@@ -92,7 +92,7 @@ impl Node {
             }
             Role::NameQuery => {
                 self.streams.close(&mut self.cx, id);
-                self.membership.on_inquiry_answer(
+                self.membership.on_arbitration_answer(
                     &mut self.cx,
                     &mut self.streams,
                     peer,

@@ -48,9 +48,9 @@ const ORIGIN_STATE_KEY: &str = "known";
 const CLOSED_KEY: &str = "closed";
 const MEMBERS_KEY: &str = "members";
 /// Key of the members by name. Unlike the addresses under [`MEMBERS_KEY`], they include dead members.
-const ROSTER_KEY: &str = "roster";
-/// Key of the creation time of the file into which the roster was written.
-const ROSTER_FILE_KEY: &str = "roster file";
+const ADDRESS_BOOK_KEY: &str = "roster";
+/// Key of the creation time of the file into which the address book was written.
+const ADDRESS_BOOK_FILE_KEY: &str = "roster file";
 const BALLOT_KEY: &str = "ballot";
 /// Key of the creation time of the file into which the vote was written. A copy of that file has another creation time.
 const BALLOT_FILE_KEY: &str = "ballot file";
@@ -185,8 +185,8 @@ pub struct Disk {
     writer: storage::WorkerThread<Job>,
     written: u64,
     free_space: FreeSpace,
-    /// The roster at the start. It is empty in a copy, which may be meant for a trial outside the cluster.
-    pub(crate) roster: Bytes,
+    /// The address book at the start. It is empty in a copy, which may be meant for a trial outside the cluster.
+    pub(crate) address_book: Bytes,
     /// Identifies this copy of the store, if the node may have voted after [`Saved::ballot`] because the store was moved,
     /// restored or damaged. Any further copy or loss changes the id.
     pub(crate) copy_id: Option<String>,
@@ -229,7 +229,7 @@ impl Disk {
             mut position,
             is_closed,
             is_copy,
-            roster,
+            address_book,
             idle_copy_id,
             data_len,
         } = read_content(&database, &creation_time).map_err(open_error)?;
@@ -280,7 +280,7 @@ impl Disk {
             Writer::new(files, fsync, free_space.clone(), on_synced).map_err(folder_error)?;
         let writer =
             storage::WorkerThread::start(move |work: &_| writer.run(work)).map_err(folder_error)?;
-        Ok((Self { writer, written: 0, free_space, roster, copy_id, idle_copy_id }, content))
+        Ok((Self { writer, written: 0, free_space, address_book, copy_id, idle_copy_id }, content))
     }
 
     /// Returns how many bytes of changes may be pending before clients must wait, so that the disk has space for every
@@ -326,8 +326,8 @@ impl Disk {
     }
 
     /// Stores the encoded members for which the node searches after a restart.
-    pub(crate) fn save_roster(&self, roster: Bytes) {
-        self.writer.send(Job::Roster(roster));
+    pub(crate) fn save_address_book(&self, address_book: Bytes) {
+        self.writer.send(Job::AddressBook(address_book));
     }
 
     /// Stores the addresses of known members, to rejoin them after a restart.
@@ -409,7 +409,7 @@ struct DatabaseContent {
     is_closed: bool,
     /// The file is a backup or another copy, or has descended from one since the last vote.
     is_copy: bool,
-    roster: Bytes,
+    address_book: Bytes,
     idle_copy_id: String,
     /// Size of all keys and records in bytes.
     data_len: usize,
@@ -417,7 +417,7 @@ struct DatabaseContent {
 
 fn read_content(database: &Database, creation_time: &str) -> Result<DatabaseContent, StorageError> {
     let (mut saved, mut data_len) = (Saved::default(), 0);
-    let (position, is_closed, is_copy, roster, idle_copy_id);
+    let (position, is_closed, is_copy, address_book, idle_copy_id);
     // Creates the tables of a new file.
     let writing = database.begin_write()?;
     {
@@ -437,8 +437,11 @@ fn read_content(database: &Database, creation_time: &str) -> Result<DatabaseCont
             is_closed && (position.is_none() || (!creation_time.is_empty() && !saved.is_whole));
         let ballot_file = get(BALLOT_FILE_KEY)?;
         is_copy = is_closed_copy || (!ballot_file.is_empty() && ballot_file != creation_time);
-        roster =
-            if get(ROSTER_FILE_KEY)? == creation_time { get(ROSTER_KEY)? } else { Bytes::new() };
+        address_book = if get(ADDRESS_BOOK_FILE_KEY)? == creation_time {
+            get(ADDRESS_BOOK_KEY)?
+        } else {
+            Bytes::new()
+        };
         idle_copy_id = String::from_utf8_lossy(&get(IDLE_COPY_KEY)?).into_owned();
         let members = String::from_utf8_lossy(&get(MEMBERS_KEY)?).into_owned();
         saved.members = members.lines().filter_map(|addr| addr.parse().ok()).collect();
@@ -450,7 +453,15 @@ fn read_content(database: &Database, creation_time: &str) -> Result<DatabaseCont
         }
     }
     writing.commit()?;
-    Ok(DatabaseContent { saved, position, is_closed, is_copy, roster, idle_copy_id, data_len })
+    Ok(DatabaseContent {
+        saved,
+        position,
+        is_closed,
+        is_copy,
+        address_book,
+        idle_copy_id,
+        data_len,
+    })
 }
 
 /// Returns a random id for a new database.

@@ -80,7 +80,7 @@ pub(super) struct Feed {
     pub(super) expired_end: u32,
     pub(super) has_heartbeat: bool,
     /// The time from which a new member may ask for a heartbeat again.
-    pub(super) next_inquiry_at: Instant,
+    pub(super) next_heartbeat_request_at: Instant,
     /// Number of given-up broadcasts that are still to be reported, and of those that may have been replays.
     lost: u64,
     lost_unowed: u32,

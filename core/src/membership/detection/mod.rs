@@ -9,7 +9,7 @@
 //! | `stream_probe` | the fallback probe over a stream |
 //! | `relays` | indirect probes that this node runs for other members |
 //! | `awareness` | the local health score: a slow node accuses later |
-//! | `witnesses` | relays that are known to be alive, and extra probes, after most members have died |
+//! | `responders` | relays that are known to be alive, and extra probes, after most members have died |
 //! | `suspicion`, `suspicions` | the timeout of one suspicion; all suspicions and their expiry |
 //! | `refutation` | refutation of accusations against this node |
 //! | `reception`, `loss_check` | how well this node's probes are answered; the packet loss of one member |
@@ -24,8 +24,8 @@ pub(crate) mod reach;
 mod reception;
 pub(crate) mod refutation;
 pub(crate) mod relays;
+mod responders;
 pub(crate) mod ring;
 mod stream_probe;
 pub(crate) mod suspicion;
 pub(crate) mod suspicions;
-mod witnesses;

@@ -10,7 +10,7 @@
 //! and also pings the target over a stream. A relay that gets no ack sends a nack. `score` is Lifeguard's local health
 //! score, which gives a slow node more time.
 //!
-//! When many members have died, the node prefers relays that it knows to be alive, called *witnesses*. Their nacks
+//! When many members have died, the node prefers relays that it knows to be alive, called *responders*. Their nacks
 //! *corroborate* a failure: they show that the target is at fault, not this node.
 //!
 //! A [`Probe`] neither reads a clock nor sends anything. The prober calls [`Probe::due`] to get the next action.
@@ -39,8 +39,8 @@ pub(crate) struct Probe {
     unscaled_until: Instant,
     /// Whether the probe was started after a corroborated failure, in addition to the periodic probes.
     pub(super) is_extra: bool,
-    /// Number of relays that are [witnesses](super::witnesses).
-    witnesses: usize,
+    /// Number of relays that are [responders](super::responders).
+    responders: usize,
     phase: ProbePhase,
     relays: SmallVec<[AskedRelay; 4]>,
     /// Source addresses of nacks that match no member. They are kept so that each source counts only once.
@@ -106,7 +106,7 @@ impl Probe {
             until: now + awareness.scale(interval),
             unscaled_until: now + interval,
             is_extra: false,
-            witnesses: 0,
+            responders: 0,
             phase: ProbePhase::Direct,
             relays: SmallVec::new(),
             unknown_nack_sources: SmallVec::new(),
@@ -177,21 +177,21 @@ impl Probe {
         self.relays.push(AskedRelay { member, nack });
     }
 
-    /// Records how many of the relays are witnesses. If there are any, the probe lasts at least two intervals, because
+    /// Records how many of the relays are responders. If there are any, the probe lasts at least two intervals, because
     /// on a slow network their nacks arrive after the first interval.
-    pub(super) fn expect_witnesses(&mut self, witnesses: usize, interval: Duration) {
-        self.witnesses = witnesses;
-        if witnesses > 0 {
+    pub(super) fn expect_responders(&mut self, responders: usize, interval: Duration) {
+        self.responders = responders;
+        if responders > 0 {
             self.until = self.until.max(self.unscaled_until + interval);
         }
     }
 
     /// Returns whether enough nacks have arrived to show that the local node is not the cause of a failure.
     ///
-    /// That takes at least one nack for every two witnesses. If all nacks were required, a little packet loss could
+    /// That takes at least one nack for every two responders. If all nacks were required, a little packet loss could
     /// hide a mass failure.
     pub(super) fn is_corroborated(&self) -> bool {
-        self.witnesses > 0 && 2 * self.relays_in(NackState::Received).count() >= self.witnesses
+        self.responders > 0 && 2 * self.relays_in(NackState::Received).count() >= self.responders
     }
 
     /// Shortens a corroborated probe to one interval. A node that receives nacks is not slow, and needs no extra time.
@@ -342,11 +342,11 @@ mod tests {
     }
 
     #[test]
-    fn nacks_of_half_the_witnesses_corroborate_a_failure_and_end_its_extra_time() {
+    fn nacks_of_half_the_responders_corroborate_a_failure_and_end_its_extra_time() {
         let members = members(4);
         let mut probe = probe(members[0]);
         probe.start_indirect_phase();
-        probe.expect_witnesses(3, 1_000 * MILLI);
+        probe.expect_responders(3, 1_000 * MILLI);
         members[1..].iter().for_each(|&relay| probe.add_relay(relay, true));
         let mut nack = |relay, millis| {
             probe.on_nack(Ok(relay));
@@ -362,7 +362,7 @@ mod tests {
         let members = members(2);
         let mut probe = probe(members[0]);
         probe.start_indirect_phase();
-        probe.expect_witnesses(1, 1_000 * MILLI);
+        probe.expect_responders(1, 1_000 * MILLI);
         probe.add_relay(members[1], true);
         probe.postpone(5_000 * MILLI);
         probe.on_nack(Ok(members[1]));

@@ -1,7 +1,7 @@
 //! Starts this node's probes, and handles their acks, nacks and timeouts (`docs/reference/protocol.md#probes`).
 //!
 //! Normally one *regular* probe runs at a time. After a mass failure, the node also runs *extra* probes to find the
-//! dead members faster. It then prefers relays that are known to be alive: see [`witnesses`](super::witnesses).
+//! dead members faster. It then prefers relays that are known to be alive: see [`responders`](super::responders).
 
 use core::net::SocketAddr;
 
@@ -12,8 +12,8 @@ use super::awareness::Awareness;
 use super::loss_check::LossCheck;
 use super::probe::{Probe, ProbeStep};
 use super::reception::Reception;
+use super::responders::Responders;
 use super::ring::{Draw, Next, Round, Sampling, sample};
-use super::witnesses::Witnesses;
 use crate::config::Params;
 use crate::context::Context;
 use crate::event::EventKind;
@@ -44,7 +44,7 @@ pub(crate) struct Prober {
     round: Round,
     /// At most one regular probe, and the extra probes. No two have the same target.
     probes: SmallVec<[Probe; 1]>,
-    witnesses: Witnesses,
+    responders: Responders,
     pub(crate) awareness: Awareness,
     reception: Reception,
     /// The running check of a member's packet loss. There is at most one, which limits the additional traffic.
@@ -56,7 +56,7 @@ impl Prober {
         Self {
             round: Round::default(),
             probes: SmallVec::new(),
-            witnesses: Witnesses::default(),
+            responders: Responders::default(),
             awareness: Awareness::new(params.awareness_max),
             reception: Reception::default(),
             loss_check: None,
@@ -93,7 +93,7 @@ impl Prober {
             && self.extra_probes() < EXTRA_PROBES_MAX.min(params.streams_max / 4)
     }
 
-    /// Draws the relays of a probe: witnesses first, then random members. Also returns the number of witnesses.
+    /// Draws the relays of a probe: responders first, then random members. Also returns the number of responders.
     fn draw_relays(
         &self,
         count: usize,
@@ -101,22 +101,28 @@ impl Prober {
         rng: &mut Rng,
         is_eligible: impl Fn(MemberId, &Record) -> bool,
     ) -> (Draw, usize) {
-        let is_witness = |id, record: &Record| is_eligible(id, record) && sends_nacks(record);
-        let mut relays =
-            sample(count, self.witnesses.members(), table, Sampling::Exhaustive, rng, is_witness);
-        let witnesses = relays.len();
+        let is_responder = |id, record: &Record| is_eligible(id, record) && sends_nacks(record);
+        let mut relays = sample(
+            count,
+            self.responders.members(),
+            table,
+            Sampling::Exhaustive,
+            rng,
+            is_responder,
+        );
+        let responders = relays.len();
         let is_other = |id, record: &Record| is_eligible(id, record) && !relays.contains(&id);
         let others =
-            sample(count - witnesses, table.order(), table, Sampling::Exhaustive, rng, is_other);
+            sample(count - responders, table.order(), table, Sampling::Exhaustive, rng, is_other);
         relays.extend(others);
-        (relays, witnesses)
+        (relays, responders)
     }
 
     /// Returns whether this node has lately missed answers that it should have received, even from relays.
     ///
-    /// The health score alone would not show that on the small side of a partition, whose witnesses lower the score.
+    /// The health score alone would not show that on the small side of a partition, whose responders lower the score.
     pub(super) const fn has_missed_answers(&self) -> bool {
-        self.awareness.score() > 0 || self.witnesses.is_collecting()
+        self.awareness.score() > 0 || self.responders.is_collecting()
     }
 
     /// Returns whether this node is healthy, and the members for which `counts` returns true answer its probes well.
@@ -126,15 +132,15 @@ impl Prober {
 
     fn on_answered(&mut self) {
         self.awareness.apply(-1);
-        self.witnesses.on_probe_answered();
+        self.responders.on_probe_answered();
     }
 
     fn on_failed(&mut self, probe: &Probe, params: &Params) {
         self.awareness.apply(probe.failure_delta());
-        self.witnesses.on_probe_failed();
-        // Witnesses exist to correct the health score. If the score is disabled, behave as plain SWIM does.
+        self.responders.on_probe_failed();
+        // Responders exist to correct the health score. If the score is disabled, behave as plain SWIM does.
         if params.awareness_max > 1 && probe.are_most_relays_silent() {
-            self.witnesses.on_silent_relays(probe.silent_relays());
+            self.responders.on_silent_relays(probe.silent_relays());
         }
     }
 
@@ -142,7 +148,7 @@ impl Prober {
         let extra = self.extra_probes();
         assert!(extra <= EXTRA_PROBES_MAX, "extra probes stay within their limit");
         assert!(self.probes.len() <= extra + 1, "a single regular probe runs at a time");
-        self.witnesses.check();
+        self.responders.check();
         if let Some(loss_check) = &self.loss_check {
             loss_check.check();
         }
@@ -220,13 +226,13 @@ impl Membership {
         let Some(mut probe) = self.prober.take(seq) else { return };
         let (target, me) = (probe.target, self.me.id);
         probe.start_indirect_phase();
-        let (relays, witnesses) = self.prober.draw_relays(
+        let (relays, responders) = self.prober.draw_relays(
             cx.params.indirect_checks,
             &self.table,
             &mut cx.rngs.membership,
             |id, record| id != me && id != target && record.state == MemberState::Alive,
         );
-        probe.expect_witnesses(witnesses, cx.params.usual_probe_interval());
+        probe.expect_responders(responders, cx.params.usual_probe_interval());
         probe.stream = self.ping_by_stream(cx, streams, target, seq, probe.until());
         for relay in relays {
             probe.add_relay(relay, self.table.get(relay).is_some_and(sends_nacks));
@@ -276,12 +282,12 @@ impl Membership {
         }
     }
 
-    /// Records the sender of a suspect message, an ack or a nack as a witness, if we are collecting witnesses.
-    pub(in crate::membership) fn note_witness(&mut self, from: SocketAddr) {
-        if self.prober.witnesses.is_collecting()
+    /// Records the sender of a suspect message, an ack or a nack as a responder, if we are collecting responders.
+    pub(in crate::membership) fn note_responder(&mut self, from: SocketAddr) {
+        if self.prober.responders.is_collecting()
             && let Some(member) = self.table.find_member_at(self.resolve_source(from))
         {
-            self.prober.witnesses.add(member);
+            self.prober.responders.add(member);
         }
     }
 
@@ -296,7 +302,7 @@ impl Membership {
         let Some(probe) = self.end_probe(cx, streams, ack.seq) else { return };
         self.prober.on_answered();
         self.table.confirm_occupant(probe.target);
-        self.note_witness(from);
+        self.note_responder(from);
         if !probe.is_direct() {
             self.begin_loss_check(cx, probe.target);
         }
@@ -320,7 +326,7 @@ impl Membership {
             Some(probe) => {
                 probe.on_nack(self.table.find_addr(from).ok_or(from));
                 probe.shorten_if_corroborated(cx.now);
-                self.note_witness(from);
+                self.note_responder(from);
             }
             None => cx.stats.acks_unmatched += 1,
         }

@@ -334,7 +334,7 @@ impl Membership {
             self.reachability.on_stream_failed(cx, table, me, stream.peer);
         }
         if stream.role == Role::NameQuery {
-            self.on_inquiry_answer(cx, streams, stream.peer, None);
+            self.on_arbitration_answer(cx, streams, stream.peer, None);
         }
         if let Role::PushPull { purpose: ExchangePurpose::Join { seed }, .. } = stream.role {
             self.seed_failed(cx, seed, failure);

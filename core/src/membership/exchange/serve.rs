@@ -34,7 +34,7 @@ impl Membership {
             streams.close(cx, id);
             return Ok(());
         }
-        if self.name_claim.is_inquiry_ping(ping.seq) {
+        if self.name_claim.is_arbitration_ping(ping.seq) {
             // This is our own ping, sent to find a node with our name. The address in question is therefore ours.
             self.confirm_name(cx);
             streams.close(cx, id);

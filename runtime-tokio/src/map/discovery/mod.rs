@@ -311,20 +311,20 @@ impl Discovery {
     /// Checks the silence of the strangers that may have a map without showing it. Call this after each
     /// [`turn`](Self::turn) while the map is incomplete.
     ///
-    /// `needs_witness` says that no member has answered. If all awaited members have died, we then check the remaining
+    /// `needs_any_answer` says that no member has answered. If all awaited members have died, we then check the remaining
     /// strangers, because only their acknowledgements can show that we are not cut off.
     pub(super) fn check_silence(
         &mut self,
         node: &mut Node,
         now: Instant,
         map: &str,
-        needs_witness: bool,
+        needs_any_answer: bool,
     ) {
         if node.is_leaving() {
             return;
         }
         let has_source = self.has_established_holder(map);
-        let checks_all = needs_witness && self.count_awaited(map) == 0;
+        let checks_all = needs_any_answer && self.count_awaited(map) == 0;
         for (name, member) in &mut self.members {
             if member.is_doubtful(has_source) || checks_all && member.is_unchecked() {
                 let next_at = member.silence.advance(node, now, name, |node| {

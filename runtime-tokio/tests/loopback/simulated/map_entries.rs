@@ -232,7 +232,7 @@ fn a_snapshot_revives_no_removed_key_whether_or_not_its_tombstone_is_left() {
         }
         let mut seed = ada;
         if sim.seed() % 4 < 2 {
-            // The only witness of the removal is replaced by a member that has fetched its copy.
+            // The only member that saw the removal is replaced by a member that has fetched its copy.
             let eve = sim.start("eve").await;
             eve.join(&[seed.local_addr()]).await?;
             eve.map("flags").await?;

@@ -13,8 +13,8 @@ use crate::consensus::{self, ConsensusOutput, ServerId};
 impl Cell {
     pub(super) fn handle_consensus_output(&mut self, output: ConsensusOutput) {
         if let Some((snapshot, payload)) = output.restored {
-            let (roster, state) = storage::unpack_payload(&payload);
-            self.roster.replace(roster);
+            let (membership, state) = storage::unpack_payload(&payload);
+            self.membership.replace(membership);
             (self.state, self.applied) = (state, snapshot.get_metadata().index);
             self.time_received_at = self.now;
             (self.bytes_since_snapshot, self.bytes_since_disk_snapshot) = (0, 0);
@@ -69,7 +69,7 @@ impl Cell {
         if let Some((change, context)) = self.consensus.apply_change(entry)? {
             // Check again at once: after a dead voter is removed, its replacement is usually waiting for promotion.
             self.check_members_at = self.now;
-            self.roster.apply(change, &context);
+            self.membership.apply(change, &context);
             // Persist the commit index now. Otherwise this server could restart and request votes from removed servers.
             self.save(storage::hard_state(self.consensus.hard_state()), AfterSave::Nothing);
         } else if entry.get_entry_type() == EntryType::EntryNormal && !entry.data.is_empty() {

@@ -17,8 +17,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use rumormill::Instant;
 
+use super::membership::DiscoveredServer;
 use super::message::MessageBody;
-use super::roster::DiscoveredServer;
 use super::{Cell, TICK};
 use crate::consensus::{CONTRADICTS, LogRelation, ServerId};
 use crate::form::form;
@@ -89,7 +89,7 @@ impl Cell {
 
     fn discovered_names<'a>(&self, servers: impl Iterator<Item = &'a ServerId>) -> Vec<Bytes> {
         servers
-            .filter_map(|server| Some(self.roster.discovered.get(server)?.name.clone()))
+            .filter_map(|server| Some(self.membership.discovered.get(server)?.name.clone()))
             .collect()
     }
 
@@ -97,17 +97,17 @@ impl Cell {
     pub(super) fn is_cleared(&self, server: ServerId) -> bool {
         let cannot_differ = |info: &DiscoveredServer| info.cell.is_none() || !info.reports_log;
         self.forks.cleared.contains(&server)
-            || self.roster.discovered.get(&server).is_some_and(cannot_differ)
+            || self.membership.discovered.get(&server).is_some_and(cannot_differ)
     }
 
     /// Live servers of this cell that still have to report their logs to this server.
     pub(super) fn uncleared_servers(&self) -> Vec<ServerId> {
         let (cell, is_alone) = (self.cell(), self.is_only_voter());
-        let servers = self.roster.discovered.iter();
+        let servers = self.membership.discovered.iter();
         let servers = servers.filter(|(_, info)| info.is_alive && info.cell == cell);
         servers
             .map(|(&server, _)| server)
-            .filter(|&server| server != self.settings.id && !self.roster.is_removed(server))
+            .filter(|&server| server != self.settings.id && !self.membership.is_removed(server))
             .filter(|&server| is_alone || self.leads() && !self.consensus.has_member(server))
             .filter(|&server| !self.is_cleared(server))
             .collect()
@@ -115,14 +115,14 @@ impl Cell {
 
     /// Requests a log report from each server that is not cleared yet.
     pub(super) fn ask_for_log_reports(&mut self) {
-        let roster = &self.roster;
-        self.forks.cleared.retain(|&server| roster.is_alive(server));
+        let membership = &self.membership;
+        self.forks.cleared.retain(|&server| membership.is_alive(server));
         // Clear servers that have no cell yet. They stay cleared after joining, because our leader supplies their log.
         let newcomers =
-            roster.discovered.iter().filter(|(_, info)| info.is_alive && info.cell.is_none());
+            membership.discovered.iter().filter(|(_, info)| info.is_alive && info.cell.is_none());
         self.forks.cleared.extend(newcomers.map(|(&server, _)| server));
-        self.forks.forked.retain(|&server| roster.is_alive(server));
-        self.forks.rival_reports.retain(|&server, _| roster.is_alive(server));
+        self.forks.forked.retain(|&server| membership.is_alive(server));
+        self.forks.rival_reports.retain(|&server, _| membership.is_alive(server));
         if self.now < self.forks.ask_at {
             return;
         }
@@ -150,7 +150,7 @@ impl Cell {
 
     pub(super) fn on_log_report(&mut self, from: ServerId, report: LogReport) {
         self.check_sole_voter(from, report.committed);
-        if !self.roster.is_alive(from) {
+        if !self.membership.is_alive(from) {
             return;
         }
         if self.consensus.relation_to(report.committed) != LogRelation::Contains {

@@ -15,8 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rumormill::Instant;
 
+use super::membership::{DiscoveredServer, JoinedCell};
 use super::message::MessageBody;
-use super::roster::{DiscoveredServer, JoinedCell};
 use super::saves::{AfterSave, PendingSave};
 use super::{Cell, Settings, seed_half, storage};
 use crate::consensus::{Consensus, ServerId};
@@ -115,15 +115,15 @@ impl Cell {
             return;
         }
         // Until gossip shows this server itself, the view of the cluster is incomplete.
-        if !self.roster.discovered.contains_key(&me) {
+        if !self.membership.discovered.contains_key(&me) {
             return;
         }
-        if self.founding.is_none() && Founding::is_for(me, expect, &self.roster.discovered) {
+        if self.founding.is_none() && Founding::is_for(me, expect, &self.membership.discovered) {
             self.founding = Some(Founding::new(self.draw_cell_id()));
         }
         let Some(founding) = &mut self.founding else { return };
         let cell = founding.cell;
-        match founding.next(self.now, me, expect, &self.roster.discovered) {
+        match founding.next(self.now, me, expect, &self.membership.discovered) {
             FoundingStep::Wait => {}
             FoundingStep::Invite(others) => {
                 others.into_iter().for_each(|server| self.send(server, cell, MessageBody::Invite));
@@ -146,14 +146,14 @@ impl Cell {
         self.founding = None;
         self.joined = Some(joined);
         for &server in members {
-            let name = self.roster.discovered.get(&server).map(|info| info.name.clone());
-            self.roster.names.insert(server, name.unwrap_or_default());
+            let name = self.membership.discovered.get(&server).map(|info| info.name.clone());
+            self.membership.names.insert(server, name.unwrap_or_default());
         }
-        self.state = State::new(self.roster.common_level(self.settings.id, members));
-        let (save, log) = storage::bootstrap(joined, members, &self.roster, &self.state);
+        self.state = State::new(self.membership.common_level(self.settings.id, members));
+        let (save, log) = storage::bootstrap(joined, members, &self.membership, &self.state);
         self.applied = log.newest_snapshot().get_metadata().index;
         self.consensus =
-            Consensus::bootstrap(self.settings.id, log, self.settings.seed, &self.roster.names);
+            Consensus::bootstrap(self.settings.id, log, self.settings.seed, &self.membership.names);
         // Disk writes that are still in progress belong to the old Raft instance, so ignore their completion.
         self.saves.pending.iter_mut().for_each(|save| save.after = AfterSave::Nothing);
         self.save(save, AfterSave::Raft(0));

@@ -130,7 +130,7 @@ impl Cell {
         if server == self.settings.id {
             return self.health();
         }
-        let announced = self.roster.announced_health(server);
+        let announced = self.membership.announced_health(server);
         if !announced.can_persist() || announced == Health::Restoring {
             announced
         } else if !self.is_responsive(server) {
@@ -161,8 +161,8 @@ impl Cell {
     #[must_use]
     pub fn is_responsive(&self, server: ServerId) -> bool {
         match self.leads() {
-            true => server == self.settings.id || self.roster.is_responsive(self.now, server),
-            false => self.roster.is_alive(server),
+            true => server == self.settings.id || self.membership.is_responsive(self.now, server),
+            false => self.membership.is_alive(server),
         }
     }
 

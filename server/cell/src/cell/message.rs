@@ -198,14 +198,14 @@ impl Cell {
                 // Messages do not name their recipient. If the cell differs, this was for an earlier
                 // server at our address.
                 if self.joined.is_some_and(|joined| joined.cell == cell) {
-                    self.roster.mark_removed(self.settings.id);
+                    self.membership.mark_removed(self.settings.id);
                 }
             }
             // Drop log reports from other cells here. Otherwise `accepts_cell` would make a new server join that cell.
             MessageBody::AskForLog(_) | MessageBody::Log(_)
                 if self.joined.is_none_or(|joined| joined.cell != cell) => {}
             _ if !self.accepts_cell(cell, from) => {}
-            _ if self.roster.is_removed(from) => self.send(from, cell, MessageBody::Removed),
+            _ if self.membership.is_removed(from) => self.send(from, cell, MessageBody::Removed),
             MessageBody::Raft(..) if needs_newer_program => self.failure = Some(NEWER),
             MessageBody::Raft(message, payload) => self.on_raft_message(from, *message, payload)?,
             MessageBody::AskForLog(report) => self.on_log_question(from, report),
@@ -249,7 +249,7 @@ impl Cell {
         let is_vote_request = consensus::is_vote_request(&message);
         // A server that requests votes is not following this leader, so it must not count as responsive.
         if self.consensus.has_member(from) && !(is_vote_request && self.leads()) {
-            self.roster.heard_at.insert(from, self.now);
+            self.membership.heard_at.insert(from, self.now);
         }
         if is_vote_request && message.commit_term > 0 {
             self.check_sole_voter(from, (message.commit_term, message.commit));

@@ -15,7 +15,7 @@
 //! | `recovery` | log recovery: whether a restarted server may vote |
 //! | `forks` | checks that keep a sole voter with an old disk from leading |
 //! | `founding` | bootstrap of a new cell by its first servers |
-//! | `roster` | members of the cell, and automatic membership changes |
+//! | `membership` | members of the cell, and automatic membership changes |
 //! | `operation` | membership changes that operators request |
 //! | `writes` | client writes that are not committed yet |
 //! | `speculation` | Redis commands, which the leader executes before they are committed |
@@ -40,6 +40,7 @@ mod forks;
 mod founding;
 mod health;
 mod leases;
+mod membership;
 mod message;
 mod operation;
 mod proposal;
@@ -47,7 +48,6 @@ mod reads;
 mod recovery;
 mod remains;
 pub mod request;
-mod roster;
 mod saves;
 mod sessions;
 mod speculation;
@@ -70,14 +70,14 @@ use self::founding::Founding;
 use self::health::Lag;
 pub use self::health::{Health, VoterCounts};
 use self::leases::Leases;
+pub use self::membership::DiscoveredServer;
+use self::membership::{JoinedCell, Membership};
 use self::message::MessageBody;
 pub use self::message::PeerMessage;
 use self::reads::PendingReads;
 use self::recovery::LogRecovery;
 pub use self::remains::Remains;
 use self::request::{CallId, ClientResponse, RequestError};
-pub use self::roster::DiscoveredServer;
-use self::roster::{JoinedCell, Roster};
 use self::saves::Saves;
 use self::sessions::Renewal;
 use self::speculation::SpeculativeState;
@@ -137,7 +137,7 @@ pub struct Cell {
     forks: ForkCheck,
     state: State,
     applied: u64,
-    roster: Roster,
+    membership: Membership,
     /// Names of live members of the gossip cluster.
     nodes: BTreeSet<Bytes>,
     /// Gossip members that have sessions bound to them and that this leader misses or has lately missed.
@@ -208,7 +208,7 @@ impl Cell {
     pub fn open(now: Instant, settings: Settings, saved: Saved) -> Result<Self, Malformed> {
         let stored = storage::open(saved)?;
         let applied = stored.log.newest_snapshot().get_metadata().index;
-        let (roster, state) =
+        let (membership, state) =
             stored.payload.as_ref().map(storage::unpack_payload).unwrap_or_default();
         // This process uses 65 536 consecutive client IDs: the lower half for writes, the upper half for
         // blocking commands.
@@ -221,13 +221,13 @@ impl Cell {
             failure: None,
             joined: stored.joined,
             founding: None,
-            consensus: Consensus::new(settings.id, stored.log, settings.seed, &roster.names),
+            consensus: Consensus::new(settings.id, stored.log, settings.seed, &membership.names),
             recovery: None,
             forks: ForkCheck::new(now),
             disk_snapshot_bytes: state.bytes(),
             state,
             applied,
-            roster,
+            membership,
             nodes: BTreeSet::new(),
             node_absences: BTreeMap::new(),
             departed_nodes: BTreeSet::new(),
@@ -286,14 +286,14 @@ impl Cell {
         nodes: BTreeSet<Bytes>,
     ) {
         self.now = self.now.max(now);
-        self.roster.discovered = servers;
+        self.membership.discovered = servers;
         self.set_live_nodes(nodes);
     }
 
     /// Handles timeouts. Call this when the time returned by [`deadline`](Self::deadline) is reached.
     pub fn handle_tick(&mut self, now: Instant) {
         self.now = self.now.max(now);
-        self.consensus.set_names(&self.roster.names);
+        self.consensus.set_names(&self.membership.names);
         for _ in 0..TICKS_MAX {
             if self.now < self.tick_at {
                 break;
@@ -433,7 +433,7 @@ impl Cell {
             self.leases = Some(Leases::begin(self.now, self.state.timers()));
             self.speculation = Some(self.begin_speculation());
             self.runner.load_scripts(self.state.data().scripts.iter());
-            self.roster.reset_health();
+            self.membership.reset_health();
             self.node_absences.clear();
         }
     }

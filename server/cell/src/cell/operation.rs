@@ -1,8 +1,8 @@
 //! Operator requests: promoting a learner, removing a server, and transferring leadership.
 
+use super::membership::{can_spare, is_majority};
 use super::message::MessageBody;
 use super::request::Operation;
-use super::roster::{can_spare, is_majority};
 use super::{Cell, Health};
 use crate::consensus::{MembershipChange, ServerId};
 

@@ -159,8 +159,8 @@ impl Cell {
     pub fn divergence(&self) -> Option<String> {
         let (leader, (their_term, their_index)) = self.consensus.diverging_leader()?;
         let (term, index) = self.consensus.log_end();
-        let name = self.roster.discovered.get(&leader).map(|info| &info.name);
-        let name = name.or(self.roster.names.get(&leader)).cloned().unwrap_or_default();
+        let name = self.membership.discovered.get(&leader).map(|info| &info.name);
+        let name = name.or(self.membership.names.get(&leader)).cloned().unwrap_or_default();
         let name = String::from_utf8_lossy(&name).escape_debug().to_string();
         Some(format!(
             "the log ends with entry {index} of term {term} here, while {name} has entry {their_index} of term {their_term}"

@@ -2,8 +2,8 @@
 
 use rumormill::Instant;
 
+use super::membership::{JoinedCell, Membership};
 use super::message::MessageBody;
-use super::roster::{JoinedCell, Roster};
 use super::{Cell, Settings, storage};
 use crate::codec::Malformed;
 use crate::consensus::ServerId;
@@ -86,13 +86,13 @@ impl Remains {
     /// `founder` must be a new server ID, because the lost servers know the old ID.
     #[must_use]
     pub fn found(self, cell: u128, founder: ServerId) -> DiskWrite {
-        let Cell { settings, mut state, applied, roster: lost, .. } = self.cell;
+        let Cell { settings, mut state, applied, membership: lost, .. } = self.cell;
         state.move_to(applied + INDEX_GAP);
-        let mut roster = Roster::default();
-        lost.names.keys().for_each(|&server| roster.mark_removed(server));
+        let mut membership = Membership::default();
+        lost.names.keys().for_each(|&server| membership.mark_removed(server));
         let name = lost.names.get(&settings.id).cloned();
-        roster.names.insert(founder, name.unwrap_or_default());
-        storage::bootstrap(JoinedCell { cell, founder }, &[founder], &roster, &state).0
+        membership.names.insert(founder, name.unwrap_or_default());
+        storage::bootstrap(JoinedCell { cell, founder }, &[founder], &membership, &state).0
     }
 }
 
@@ -102,8 +102,8 @@ impl Cell {
     /// A server of a lost cell may return with its old disk, and would then serve the old cell next to this one. The
     /// message carries the old cell's ID, because the server ignores messages from any other cell.
     pub(super) fn dismiss_removed_servers(&mut self) {
-        let alive = self.roster.discovered.iter().filter(|(_, info)| info.is_alive);
-        let lost = alive.filter(|(server, _)| self.roster.is_removed(**server));
+        let alive = self.membership.discovered.iter().filter(|(_, info)| info.is_alive);
+        let lost = alive.filter(|(server, _)| self.membership.is_removed(**server));
         let lost: Vec<_> = lost.filter_map(|(&server, info)| Some((server, info.cell?))).collect();
         lost.into_iter().for_each(|(server, cell)| self.send(server, cell, MessageBody::Removed));
     }

@@ -7,9 +7,9 @@ use std::collections::VecDeque;
 
 use rumormill::Instant;
 
+use super::membership::{JoinedCell, can_spare};
 use super::message::MessageBody;
 use super::request::{ClientResponse, Operation, RequestError};
-use super::roster::{JoinedCell, can_spare};
 use super::{Cell, Output, storage};
 use crate::saved::DiskWrite;
 
@@ -187,7 +187,7 @@ impl Cell {
         // the follower would need another snapshot as soon as the first has arrived.
         let share = if self.sent_snapshots.is_empty() { 8 } else { 2 };
         let kept = (after / 4).max(state_bytes / share);
-        let payload = storage::new_payload(&self.roster, &self.state);
+        let payload = storage::new_payload(&self.membership, &self.state);
         let (snapshot, keep_from) = self.consensus.compact(self.applied, payload.clone(), kept);
         self.bytes_since_snapshot = 0;
         if is_for_disk {

@@ -41,9 +41,9 @@ impl Cell {
     pub fn other_cells(&self) -> BTreeMap<u128, Vec<Bytes>> {
         let own = self.cell();
         let mut others = BTreeMap::<_, Vec<_>>::new();
-        for (&server, info) in &self.roster.discovered {
+        for (&server, info) in &self.membership.discovered {
             let other = info.cell.filter(|&cell| Some(cell) != own && info.is_alive);
-            if let Some(cell) = other.filter(|_| !self.roster.is_removed(server)) {
+            if let Some(cell) = other.filter(|_| !self.membership.is_removed(server)) {
                 others.entry(cell).or_default().push(info.name.clone());
             }
         }
@@ -119,8 +119,8 @@ impl Cell {
     #[must_use]
     pub fn servers(&self) -> Vec<(ServerId, Bytes, bool)> {
         let name = |server| {
-            let known = self.roster.names.get(&server);
-            let discovered = self.roster.discovered.get(&server).map(|info| &info.name);
+            let known = self.membership.names.get(&server);
+            let discovered = self.membership.discovered.get(&server).map(|info| &info.name);
             discovered.or(known).cloned().unwrap_or_default()
         };
         let voters = self.consensus.voters().into_iter().map(|server| (server, true));
@@ -131,7 +131,7 @@ impl Cell {
     /// Returns whether an operator has removed this server. If so, the caller must shut the server down.
     #[must_use]
     pub fn is_removed(&self) -> bool {
-        self.roster.is_removed(self.settings.id)
+        self.membership.is_removed(self.settings.id)
     }
 
     /// Returns the fatal error, if any: an entry that this version cannot read, or a log that conflicts

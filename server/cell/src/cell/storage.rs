@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use raft::eraftpb::{ConfState, Entry, EntryType, HardState, Snapshot};
 
-use super::roster::{JoinedCell, Roster};
+use super::membership::{JoinedCell, Membership};
 use crate::codec::Malformed;
 use crate::consensus::{self, Log, LossKind, ServerId, SnapshotPayload};
 use crate::disk;
@@ -23,7 +23,7 @@ const STATE_MAX: usize = 3 << 30;
 /// The data of a snapshot: the members and the state after a given log entry.
 #[derive(Debug, Default)]
 pub(super) struct SnapshotContent {
-    pub(super) roster: Roster,
+    pub(super) membership: Membership,
     pub(super) state: Arc<State>,
 }
 
@@ -137,7 +137,7 @@ pub(super) fn snapshot(
 pub(super) fn bootstrap(
     joined: JoinedCell,
     members: &[ServerId],
-    roster: &Roster,
+    membership: &Membership,
     state: &State,
 ) -> (DiskWrite, Log) {
     let peers = ConfState {
@@ -146,7 +146,8 @@ pub(super) fn bootstrap(
     };
     // The index is greater than 1 only after disaster recovery, when the state comes from a lost cell.
     let index = state.applied().max(1);
-    let (snapshot, payload) = (consensus::snapshot(index, 1, peers), new_payload(roster, state));
+    let (snapshot, payload) =
+        (consensus::snapshot(index, 1, peers), new_payload(membership, state));
     let hard_state = HardState { term: 1, commit: index, ..HardState::default() };
     let save = consensus::Save {
         snapshot: Some((snapshot.clone(), SnapshotPayload::clone(&payload))),
@@ -163,8 +164,8 @@ pub(super) fn bootstrap(
 }
 
 /// Captures members and state as they are now.
-pub(super) fn new_payload(roster: &Roster, state: &State) -> SnapshotPayload {
-    Arc::new(SnapshotContent { roster: roster.clone(), state: Arc::new(state.clone()) })
+pub(super) fn new_payload(membership: &Membership, state: &State) -> SnapshotPayload {
+    Arc::new(SnapshotContent { membership: membership.clone(), state: Arc::new(state.clone()) })
 }
 
 /// Marks all entries of a disk as committed.
@@ -179,19 +180,19 @@ pub(super) fn commit_all_entries(saved: &mut Saved) -> Result<(), Malformed> {
 }
 
 /// Returns the members and the state of a snapshot.
-pub(super) fn unpack_payload(payload: &SnapshotPayload) -> (Roster, State) {
+pub(super) fn unpack_payload(payload: &SnapshotPayload) -> (Membership, State) {
     let content = payload.downcast_ref::<SnapshotContent>();
     content
-        .map(|SnapshotContent { roster, state }| (roster.clone(), State::clone(state)))
+        .map(|SnapshotContent { membership, state }| (membership.clone(), State::clone(state)))
         .unwrap_or_default()
 }
 
 /// Appends the encoded payload to `head`.
 pub(super) fn append_payload(head: Vec<u8>, payload: Option<&SnapshotPayload>) -> Parcel {
     let content = payload.and_then(|payload| payload.downcast_ref());
-    let Some(SnapshotContent { roster, state }) = content else { return head.into() };
+    let Some(SnapshotContent { membership, state }) = content else { return head.into() };
     let mut before = vec![VERSION];
-    roster.encode(&mut before);
+    membership.encode(&mut before);
     Parcel::with_state(head, before, Arc::clone(state))
 }
 
@@ -205,8 +206,8 @@ pub(super) fn read_payload(reader: &mut LongReader) -> Result<SnapshotPayload, M
         return Err(Malformed("snapshot"));
     }
     read_version(reader)?;
-    let roster = reader.next(|reader, _| Roster::decode(reader), "servers")?;
-    Ok(Arc::new(SnapshotContent { roster, state: Arc::new(State::read_whole(reader)?) }))
+    let membership = reader.next(|reader, _| Membership::decode(reader), "servers")?;
+    Ok(Arc::new(SnapshotContent { membership, state: Arc::new(State::read_whole(reader)?) }))
 }
 
 /// Decodes the snapshot of a disk with its payload.

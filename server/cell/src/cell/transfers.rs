@@ -41,7 +41,8 @@ impl Cell {
     /// are skipped, because they could not store another copy either.
     pub(super) fn expire_snapshots(&mut self) {
         self.sent_snapshots.retain(|&server, until| {
-            let is_lost = *until <= self.now && self.roster.announced_health(server).can_persist();
+            let is_lost =
+                *until <= self.now && self.membership.announced_health(server).can_persist();
             if is_lost {
                 self.consensus.report_lost_snapshot(server);
             }

@@ -93,9 +93,9 @@ fn check_stripped_values(store: &Store) {
 }
 
 #[test]
-fn the_roster_of_release_0_1_7_is_read() {
+fn the_address_book_of_release_0_1_7_is_read() {
     /// A live node, a live server, and a node that has left.
-    const ROSTER: &[u8] = b"\x01\
+    const ADDRESS_BOOK: &[u8] = b"\x01\
         \x04beta\x0f127.0.0.1:14589\x00\x80\xa3\x05\
         \x06server\x0f127.0.0.1:16544\x01\x80\xa3\x05\
         \x07visitor\x0f127.0.0.1:16774\x02\xf3\xa1\x05";
@@ -103,9 +103,9 @@ fn the_roster_of_release_0_1_7_is_read() {
     let folder = tempdir().unwrap();
     let path = folder.path().join(FILE);
     fs::write(&path, include_bytes!("../../tests/stores/0.1.7/store.redb")).unwrap();
-    // A copy of a store drops its roster, so we pass the creation time of the original file.
+    // A copy of a store drops its address book, so we pass the creation time of the original file.
     let content = read_content(&Database::create(&path).unwrap(), "1798869622150073452").unwrap();
-    assert_eq!(content.roster, ROSTER);
+    assert_eq!(content.address_book, ADDRESS_BOOK);
 }
 
 #[test]
@@ -133,15 +133,15 @@ fn writes_survive_a_restart_with_every_fsync_policy() {
 }
 
 #[test]
-fn a_roster_survives_a_restart_but_not_a_copy() {
+fn an_address_book_survives_a_restart_but_not_a_copy() {
     let (folder, copy) = (tempdir().unwrap(), tempdir().unwrap());
-    open(&folder, Fsync::No).unwrap().0.save_roster("members".into());
-    assert_eq!(open(&folder, Fsync::No).unwrap().0.roster, "members");
+    open(&folder, Fsync::No).unwrap().0.save_address_book("members".into());
+    assert_eq!(open(&folder, Fsync::No).unwrap().0.address_book, "members");
     fs::copy(folder.path().join(FILE), copy.path().join(FILE)).unwrap();
     // Some file systems have no creation times, or only coarse ones.
     let is_recognisable =
         creation_time(&folder.path().join(FILE)) != creation_time(&copy.path().join(FILE));
-    assert_eq!(open(&copy, Fsync::No).unwrap().0.roster.is_empty(), is_recognisable);
+    assert_eq!(open(&copy, Fsync::No).unwrap().0.address_book.is_empty(), is_recognisable);
 }
 
 #[test]

@@ -22,9 +22,9 @@ use super::backup::{SnapshotReply, StoreSnapshot};
 use super::progress::Progress;
 use super::sort::last_changes_by_key;
 use super::{
-    ABOUT, BALLOT_FILE_KEY, BALLOT_KEY, CACHE_LEN, CLOSED_ELSEWHERE, CLOSED_KEY, Fsync,
-    IDLE_COPY_KEY, ITEMS, MEMBERS_KEY, ORIGIN_STATE_KEY, POSITION_KEY, ROSTER_FILE_KEY, ROSTER_KEY,
-    creation_time, write_metadata,
+    ABOUT, ADDRESS_BOOK_FILE_KEY, ADDRESS_BOOK_KEY, BALLOT_FILE_KEY, BALLOT_KEY, CACHE_LEN,
+    CLOSED_ELSEWHERE, CLOSED_KEY, Fsync, IDLE_COPY_KEY, ITEMS, MEMBERS_KEY, ORIGIN_STATE_KEY,
+    POSITION_KEY, creation_time, write_metadata,
 };
 
 /// Size of pending changes, in bytes, that triggers a write before the fsync delay has passed.
@@ -55,7 +55,7 @@ pub(super) enum Job {
         changes: Changes,
     },
     Members(Vec<SocketAddr>),
-    Roster(Bytes),
+    AddressBook(Bytes),
     Ballot {
         number: u64,
         ballot: Bytes,
@@ -106,7 +106,7 @@ struct PendingChanges {
     keys: Vec<(Bytes, Option<Bytes>)>,
     known: Option<Bytes>,
     members: Option<Vec<SocketAddr>>,
-    roster: Option<Bytes>,
+    address_book: Option<Bytes>,
     ballot: Option<Bytes>,
     idle_copy_id: Option<String>,
     /// Requests for a snapshot, which must contain these changes.
@@ -134,7 +134,7 @@ impl PendingChanges {
             }
             Job::Snapshot(reply) => self.snapshots.push(reply),
             Job::Members(members) => self.members = Some(members),
-            Job::Roster(roster) => self.roster = Some(roster),
+            Job::AddressBook(address_book) => self.address_book = Some(address_book),
             Job::Ballot { number, ballot } => {
                 (self.last, self.ballot) = (Some(number), Some(ballot));
             }
@@ -345,9 +345,9 @@ impl Writer {
                 let lines: Vec<_> = members.iter().map(ToString::to_string).collect();
                 about.insert(MEMBERS_KEY, lines.join("\n").as_bytes())?;
             }
-            if let Some(roster) = &pending.roster {
-                about.insert(ROSTER_KEY, &roster[..])?;
-                about.insert(ROSTER_FILE_KEY, self.creation_time.as_bytes())?;
+            if let Some(address_book) = &pending.address_book {
+                about.insert(ADDRESS_BOOK_KEY, &address_book[..])?;
+                about.insert(ADDRESS_BOOK_FILE_KEY, self.creation_time.as_bytes())?;
             }
             if let Some(ballot) = &pending.ballot {
                 about.insert(BALLOT_KEY, &ballot[..])?;

@@ -49,7 +49,7 @@ pub(super) trait StoreDisk: Debug {
     fn write_ballot(&mut self, ballot: Bytes) -> u64;
     fn save_idle_copy_id(&self, id: String);
     fn save_members(&self, members: Vec<SocketAddr>);
-    fn save_roster(&self, roster: Bytes);
+    fn save_address_book(&self, address_book: Bytes);
     fn request_snapshot(&self, reply: SnapshotReply);
 }
 
@@ -82,8 +82,8 @@ impl StoreDisk for Disk {
         self.save_members(members);
     }
 
-    fn save_roster(&self, roster: Bytes) {
-        self.save_roster(roster);
+    fn save_address_book(&self, address_book: Bytes) {
+        self.save_address_book(address_book);
     }
 
     fn request_snapshot(&self, reply: SnapshotReply) {

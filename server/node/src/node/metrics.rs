@@ -5,7 +5,7 @@ use kv_config::names;
 use rumormill::Node;
 use rumormill_host::metrics::Metrics;
 
-use super::roster::Roster;
+use super::address_book::AddressBook;
 use super::store_service::StoreService;
 use crate::resp::Clients;
 
@@ -13,7 +13,7 @@ use crate::resp::Clients;
 pub(super) fn collect(
     node: &Node,
     store: &StoreService,
-    roster: &Roster,
+    address_book: &AddressBook,
     clients: Option<&Clients>,
 ) -> Metrics {
     let mut metrics = Metrics(node.figures());
@@ -22,7 +22,7 @@ pub(super) fn collect(
         "saved_member_unmet",
         "1 for each member that the data directory lists, and that this node has not met since its start.",
         "member",
-        roster.unmet().map(|name| (names::text(name), 1)),
+        address_book.unmet().map(|name| (names::text(name), 1)),
     );
     let help = "Messages published here that another node did not acknowledge, counted once for each such node.";
     metrics.add("pubsub_messages_lost_total", help, clients.map_or(0, Clients::lost_messages));

@@ -6,10 +6,10 @@ use bytes::Bytes;
 use rumormill::{Instant, Node};
 use rumormill_group::votes::Ballot;
 
+use super::address_book::AddressBook;
 use super::election::{Candidacy, Elector};
 use super::host::{StoreDisk, Time};
 use super::persistence::Persistence;
-use super::roster::Roster;
 use super::setup::{ExtraSettings, Storage};
 use super::store_service::StoreService;
 use crate::disk::{DiskError, Saved};
@@ -18,7 +18,7 @@ use crate::disk::{DiskError, Saved};
 pub(super) struct OpenedDisk {
     pub(super) disk: Box<dyn StoreDisk>,
     pub(super) saved: Saved,
-    pub(super) roster: Bytes,
+    pub(super) address_book: Bytes,
     /// Identifies the store if it is a copy or has lost data, so that its vote may be outdated.
     pub(super) copy_id: Option<String>,
     /// The `copy_id` with which the store last ran without voting, or an empty string.
@@ -38,7 +38,7 @@ pub(super) struct RestoredNode {
     pub(super) store_service: StoreService,
     /// Addresses of the nodes that were live at the end of the last run.
     pub(super) members: Vec<SocketAddr>,
-    pub(super) roster: Roster,
+    pub(super) address_book: AddressBook,
     pub(super) elector: Option<Elector>,
 }
 
@@ -55,8 +55,10 @@ pub(super) fn restore(
     let foreign =
         |reason| DiskError::Foreign { path: storage.data_dir.clone().unwrap_or_default(), reason };
     let members = opened.as_ref().map(|it| it.saved.members.clone()).unwrap_or_default();
-    let roster =
-        opened.as_ref().map(|it| Roster::restore(time.now, it.roster.clone())).unwrap_or_default();
+    let address_book = opened
+        .as_ref()
+        .map(|it| AddressBook::restore(time.now, it.address_book.clone()))
+        .unwrap_or_default();
     let vote = opened.as_ref().map(|it| it.saved.ballot.clone()).unwrap_or_default();
     let mut copy_id = opened.as_ref().and_then(|it| it.copy_id.clone());
     let was_idle = opened.as_ref().is_some_and(|it| copy_id.as_ref() == Some(&it.idle_copy_id));
@@ -90,5 +92,5 @@ pub(super) fn restore(
         started.is_new_voter = was_idle && vote.is_empty();
         elector = Some(started);
     }
-    Ok(RestoredNode { started_at: time.now, store_service, members, roster, elector })
+    Ok(RestoredNode { started_at: time.now, store_service, members, address_book, elector })
 }

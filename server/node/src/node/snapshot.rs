@@ -10,13 +10,13 @@ use kv_store::exchange::CLOCK_TOLERANCE_MS;
 use rumormill::{Instant, Node, Reach};
 use rumormill_mio::RuntimeStats;
 
+use super::address_book::AddressBook;
 use super::directory::cells::CellChoice;
 use super::election::Elector;
 use super::host::Host;
 use super::leader::{self, LeaderError};
 use super::metrics;
 use super::name_conflicts::NameConflicts;
-use super::roster::Roster;
 use super::startup::Startup;
 use super::status::status_view;
 use super::store_service::StoreService;
@@ -38,7 +38,7 @@ pub(crate) struct NodeSnapshot<'a> {
     /// `None` if the node has no Redis port.
     pub(super) clients: Option<&'a Clients>,
     pub(super) startup: &'a Startup,
-    pub(super) roster: &'a Roster,
+    pub(super) address_book: &'a AddressBook,
     pub(super) name_conflicts: &'a NameConflicts,
     pub(super) is_leaving: bool,
     pub(super) has_catalog: bool,
@@ -138,7 +138,9 @@ impl NodeSnapshot<'_> {
         evidence.excluded = self.exclusions();
         evidence.warnings = self.warnings();
         evidence.changes = self.changes.since(0);
-        evidence.add_metrics(&metrics::collect(self.node, self.store_service, self.roster, None).0);
+        evidence.add_metrics(
+            &metrics::collect(self.node, self.store_service, self.address_book, None).0,
+        );
         evidence
     }
 

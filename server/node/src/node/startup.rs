@@ -21,7 +21,7 @@ const ALONE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Replaces [`ALONE_TIMEOUT`] while a seed's name does not resolve: DNS servers cache negative answers for 30 s.
 const UNRESOLVED_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval at which a node that may be cut off asks another member for an answer.
-const WITNESS_INTERVAL: Duration = Duration::from_secs(2);
+const BYSTANDER_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Progress of resolving the seeds that were given as names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -56,9 +56,9 @@ pub(super) struct Startup {
     resolution: Resolution,
     /// The nodes that this node listed last, if it has joined through its seeds and none of those nodes has answered.
     unanswered: Vec<NodeName>,
-    /// Time at which the next witness is asked, and the number of witnesses that were asked so far.
-    witness_at: Instant,
-    witnesses: usize,
+    /// Time at which the next bystander is asked, and the number of bystanders that were asked so far.
+    bystander_at: Instant,
+    bystanders: usize,
     /// Whether the store has stopped loading while a live node had not answered.
     has_late_members: bool,
     /// Whether any member has answered a join, and has thereby sent its member list.
@@ -101,22 +101,22 @@ impl Startup {
         }
     }
 
-    /// Returns the address of a *witness* that the caller must join once, if all other nodes have gone without an answer.
+    /// Returns the address of a *bystander* that the caller must join once, if all other nodes have gone without an answer.
     ///
-    /// A witness is any live member, such as a server of a cell. Its answer shows that this node is not cut off.
-    pub(super) fn take_due_witness(
+    /// A bystander is any live member, such as a server of a cell. Its answer shows that this node is not cut off.
+    pub(super) fn take_due_bystander(
         &mut self,
         now: Instant,
         node: &Node,
         replica: &Replica,
     ) -> Option<SocketAddr> {
-        if self.unanswered.is_empty() || replica.members() > 0 || now < self.witness_at {
+        if self.unanswered.is_empty() || replica.members() > 0 || now < self.bystander_at {
             return None;
         }
-        self.witness_at = now + WITNESS_INTERVAL;
-        self.witnesses += 1;
+        self.bystander_at = now + BYSTANDER_INTERVAL;
+        self.bystanders += 1;
         let mut others = node.members().live().filter(|member| member.name != node.local().name);
-        let turn = self.witnesses.checked_rem(node.live_members().saturating_sub(1))?;
+        let turn = self.bystanders.checked_rem(node.live_members().saturating_sub(1))?;
         others.nth(turn).map(|member| member.addr)
     }
 
@@ -163,7 +163,7 @@ impl Startup {
         if replica.members() > 0 {
             self.await_members(replica);
         } else if !self.unanswered.is_empty() {
-            // All other nodes have gone without an answer, so this node may be the one that is cut off. Until a witness
+            // All other nodes have gone without an answer, so this node may be the one that is cut off. Until a bystander
             // has answered, the node serves what it has, but is not ready.
             replica.expect_members(false);
         } else if node.live_members() > 1 {

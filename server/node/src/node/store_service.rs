@@ -421,9 +421,9 @@ impl StoreService {
     }
 
     /// Persists the members for which the node searches after a restart.
-    pub(super) fn save_roster(&self, roster: Bytes) {
+    pub(super) fn save_address_book(&self, address_book: Bytes) {
         if let Some(disk) = &self.disk {
-            disk.save_roster(roster);
+            disk.save_address_book(address_book);
         }
     }
 

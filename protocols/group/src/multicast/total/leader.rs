@@ -12,7 +12,7 @@ use rumormill::Instant;
 
 use super::log::{LOG_MAX, Log, PARCELS_MAX};
 use super::message::{Append, AppendResponse, OrderMessage};
-use super::roster::{self, Quorum};
+use super::seats::{self, Quorum};
 use crate::machine::Peer;
 use crate::votes::BEAT_EVERY;
 
@@ -136,7 +136,7 @@ impl Leader {
         }
         let (since, needed) = *self.vacant_since.get_or_insert((now, log.committed()));
         let taken = |peer: &Peer| self.followers.get(peer).map(|follower| follower.taken);
-        roster::replace_voter(seats, live, |lost, successor| {
+        seats::replace_voter(seats, live, |lost, successor| {
             let is_given_up = lost.name == successor.name || now >= since + SEAT_TIMEOUT;
             is_given_up && taken(successor) >= Some(needed)
         })

@@ -7,7 +7,7 @@
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
-use super::roster::Quorum;
+use super::seats::Quorum;
 use crate::machine::Peer;
 use crate::multicast::parcel::ParcelId;
 use crate::votes::Position;

@@ -166,7 +166,7 @@ pub(super) async fn metrics(
         let mut metrics = metrics::collect(
             snapshot.node,
             snapshot.store_service,
-            snapshot.roster,
+            snapshot.address_book,
             snapshot.clients,
         );
         let help = "Datagrams dropped for hosts that do not answer ARP, or at a full socket.";

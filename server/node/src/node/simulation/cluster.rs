@@ -76,7 +76,7 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    /// Records that the machine has got another name or disk, so that it cannot rely on a roster.
+    /// Records that the machine has got another name or disk, so that it cannot rely on an address book.
     pub(super) const fn renew(&mut self) {
         (self.is_new, self.needs_join) = (true, true);
     }

@@ -1,7 +1,7 @@
 //! Counts the seeds that reach each rule of start and stop, judging by what an operator could observe.
 //!
 //! A rule with a low count is hardly tested, so give it a drill. No story has two live nodes of one name, too many
-//! writers, too few files, Pub/Sub messages, unreadable data, a full roster, or a day of running time.
+//! writers, too few files, Pub/Sub messages, unreadable data, a full address book, or a day of running time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,7 @@ rules! {
     AwaitsAnswer: "startup: a node waits for a silent node",
     ServesBesideSilence: "startup: a node serves reads while another stays silent",
     AwaitsGone: "startup: all other nodes have gone without an answer",
-    Witness: "startup: a witness ends the wait for gone nodes",
+    Bystander: "startup: a bystander ends the wait for gone nodes",
     Forget: "startup: the operator ends the wait for gone nodes",
     AwaitsKeys: "startup: a node loads keys",
     ReadyAlone: "startup: a node is ready alone after 10 s",
@@ -41,13 +41,13 @@ rules! {
     SilentNewcomer: "snapshot: all peers of a ready node are silent",
     DoubtfulVote: "snapshot: a doubtful vote makes a node unready",
     ReadyInDoubt: "snapshot: a node is ready although it doubts its vote",
-    Invitation: "roster: a member's invitation arrives",
-    ForeignInvitation: "roster: the invitation of a clone or of another cluster arrives",
-    ReunionByRoster: "roster: only invitations can reunite the nodes",
-    ServerSearch: "roster: only a search can find the server",
-    MovedToServer: "roster: a moved node tries its saved server",
-    ChangedSeeds: "roster: new seeds drop the saved server",
-    InvitationsEnd: "roster: the seeds have answered, and a stranger has a saved address",
+    Invitation: "address book: a member's invitation arrives",
+    ForeignInvitation: "address book: the invitation of a clone or of another cluster arrives",
+    ReunionByAddressBook: "address book: only invitations can reunite the nodes",
+    ServerSearch: "address book: only a search can find the server",
+    MovedToServer: "address book: a moved node tries its saved server",
+    ChangedSeeds: "address book: new seeds drop the saved server",
+    InvitationsEnd: "address book: the seeds have answered, and a stranger has a saved address",
     RestoredKeys: "restore: a node starts with saved keys",
     StaleKey: "restore: a node starts with a key that has been deleted",
     MovedStore: "restore: --moved-store ends a doubt",

@@ -17,7 +17,7 @@ struct Content {
     records: BTreeMap<Bytes, Bytes>,
     known: Bytes,
     members: Vec<SocketAddr>,
-    roster: Bytes,
+    address_book: Bytes,
     ballot: Bytes,
     copy_id: Option<String>,
     idle_copy_id: String,
@@ -45,7 +45,7 @@ impl MemoryDisk {
             records,
             known,
             members,
-            roster,
+            address_book,
             ballot,
             copy_id,
             idle_copy_id,
@@ -61,7 +61,7 @@ impl MemoryDisk {
             members,
             ballot,
         };
-        OpenedDisk { disk: Box::new(self.clone()), saved, roster, copy_id, idle_copy_id }
+        OpenedDisk { disk: Box::new(self.clone()), saved, address_book, copy_id, idle_copy_id }
     }
 
     pub(super) fn was_opened(&self) -> bool {
@@ -95,7 +95,8 @@ impl MemoryDisk {
     /// Replaces the content by that of a copy, which the real disk recognises by the creation time of its file.
     pub(super) fn replace_by_copy(&self, id: String) {
         let content = &mut self.0.borrow_mut().durable;
-        (content.copy_id, content.roster, content.is_closed) = (Some(id), Bytes::new(), false);
+        (content.copy_id, content.address_book, content.is_closed) =
+            (Some(id), Bytes::new(), false);
     }
 
     /// Decodes the durable keys. Returns `None` if the store has never been saved.
@@ -110,7 +111,7 @@ impl MemoryDisk {
 
     pub(super) fn has_erased_members(&self) -> bool {
         let content = &self.0.borrow().durable;
-        content.roster.is_empty() && content.members.is_empty()
+        content.address_book.is_empty() && content.members.is_empty()
     }
 
     pub(super) fn has_vote(&self) -> bool {
@@ -170,8 +171,8 @@ impl StoreDisk for MemoryDisk {
         self.change(|content| content.members = members);
     }
 
-    fn save_roster(&self, roster: Bytes) {
-        self.change(|content| content.roster = roster);
+    fn save_address_book(&self, address_book: Bytes) {
+        self.change(|content| content.address_book = address_book);
     }
 
     fn request_snapshot(&self, _: SnapshotReply) {

@@ -205,12 +205,12 @@ impl Exemptions {
             })
     }
 
-    /// Returns the deaths at an address that a process can have witnessed.
-    fn known_deaths(&self, witness: &Boot, addr: SocketAddr) -> impl Iterator<Item = &Death> {
+    /// Returns the deaths at an address that a process can have observed.
+    fn known_deaths(&self, observer: &Boot, addr: SocketAddr) -> impl Iterator<Item = &Death> {
         self.deaths.iter().filter(move |Death { victim, settled_at, .. }| {
-            victim.cluster == witness.cluster
+            victim.cluster == observer.cluster
                 && victim.addr == addr
-                && settled_at.is_none_or(|at| witness.at < at)
+                && settled_at.is_none_or(|at| observer.at < at)
         })
     }
 

@@ -22,7 +22,7 @@ use super::leader::Leader;
 use super::log::{Entry, EntryKind, LOG_MAX, Log, View};
 use super::message::{Append, AppendResponse, OrderMessage, Stage};
 use super::parcel_index::ParcelIndex;
-use super::roster::{self, Quorum};
+use super::seats::{self, Quorum};
 use crate::machine::Peer;
 use crate::votes::{Ballot, PROMISE, VoteMessage, Votes};
 
@@ -123,7 +123,7 @@ impl Consensus {
             // A member that is about to stop must not found a group. Nor must joiners, which may outnumber the voters.
             (BTreeSet::new(), usize::MAX)
         } else {
-            (roster::founders(&self.live, self.expect), self.expect)
+            (seats::founders(&self.live, self.expect), self.expect)
         }
     }
 
@@ -155,7 +155,7 @@ impl Consensus {
                 self.append(EntryKind::Noop);
             } else {
                 self.log = Log::new(self.group);
-                let seats = roster::founders(&self.live, self.expect);
+                let seats = seats::founders(&self.live, self.expect);
                 let proposers = seats.clone();
                 self.append(EntryKind::View(View { seats, proposers, ..View::default() }));
             }
@@ -248,7 +248,7 @@ impl Consensus {
         }
         if let Some(leader) = &self.leading
             && !self.log.is_founded()
-            && self.log.seats_founding() != Some(&roster::founders(live, self.expect))
+            && self.log.seats_founding() != Some(&seats::founders(live, self.expect))
         {
             // The set of founders has changed. Step down by starting a new epoch, so that the members can elect again
             // at once.

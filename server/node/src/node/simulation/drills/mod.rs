@@ -3,8 +3,8 @@
 //! A *drill* fixes only the settings and the steps that its situation needs, and the seed draws the rest. All checks
 //! apply as usual. A drill knows what has happened, so it can also demand a particular outcome.
 
+mod address_book;
 mod leave;
-mod roster;
 mod start;
 mod vote;
 

@@ -54,7 +54,7 @@ impl Fleet {
         self.recover()
     }
 
-    /// Kills all nodes before they have answered a newcomer. Only a witness or the operator may end the newcomer's wait.
+    /// Kills all nodes before they have answered a newcomer. Only a bystander or the operator may end the newcomer's wait.
     pub(super) fn start_beside_dead_nodes(&mut self) -> Verdict {
         self.narrow_plan(&[1, 1, 2], &[Seeds::Addresses, Seeds::Server], Ratio::ONE);
         self.found_with_keys()?;
@@ -66,7 +66,7 @@ impl Fleet {
         }
         if self.cluster.plan.has_server {
             self.expect_ready(newcomer)?;
-            self.reached.insert(Rule::Witness);
+            self.reached.insert(Rule::Bystander);
             return self.recover();
         }
         self.pass(SECOND / 2)?;

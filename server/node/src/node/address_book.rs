@@ -4,14 +4,14 @@
 //! the gossip layer heals only the partitions that it has seen begin. So A keeps looking for B and C until it has met them
 //! once, or until all of its seeds have answered. From then on the gossip layer is responsible for them.
 //!
-//! B's address may have gone to another cluster, and so may B's name, which is that address by default. So A does not join B,
-//! but sends it an *invitation*. B joins A only if B remembers A's name at A's address. The roster keeps a node that has left,
-//! so that its invitation is accepted, but does not invite that node. Any member is dropped after a day of running time
-//! without it.
+//! B's address may have gone to another cluster, and so may B's name, which is that address by default. So A does not
+//! join B, but sends it an *invitation*. B joins A only if B remembers A's name at A's address. The address book keeps
+//! a node that has left, so that its invitation is accepted, but does not invite that node. Any member is dropped after
+//! a day of running time without it.
 //!
 //! ```text
-//! roster:  version | number of seeds | seed as text... | own address as text
-//!          | (name | address as text | kind | seconds until the entry expires)...
+//! address book:  version | number of seeds | seed as text... | own address as text
+//!                | (name | address as text | kind | seconds until the entry expires)...
 //! ```
 
 use std::cmp::Reverse;
@@ -48,11 +48,11 @@ const SEARCH_WIDTH: usize = 3;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Default)]
-pub(super) struct Roster {
-    entries: BTreeMap<NodeName, RosterEntry>,
-    /// The setting `--join` under which the members were met. It is `None` if the saved roster does not say.
+pub(super) struct AddressBook {
+    entries: BTreeMap<NodeName, AddressBookEntry>,
+    /// The setting `--join` under which the members were met. It is `None` if the saved address book does not say.
     seeds: Option<BTreeSet<String>>,
-    /// The address at which the members know this node. It is `None` if the saved roster does not say.
+    /// The address at which the members know this node. It is `None` if the saved address book does not say.
     own_addr: Option<SocketAddr>,
     /// That address, if a late network may be the reason for another one, and the node has not returned to it yet.
     late_addr: Option<SocketAddr>,
@@ -74,7 +74,7 @@ enum EntryKind {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct RosterEntry {
+struct AddressBookEntry {
     addr: SocketAddr,
     kind: EntryKind,
     /// The end of the entry, or `None` while the member is live.
@@ -83,15 +83,15 @@ struct RosterEntry {
     sought_at: Option<Instant>,
 }
 
-impl Roster {
-    /// Reads the roster of the last run. `saved` is empty if there is none.
+impl AddressBook {
+    /// Reads the address book of the last run. `saved` is empty if there is none.
     pub(super) fn restore(now: Instant, saved: Bytes) -> Self {
-        let roster = decode(now, &saved).unwrap_or_else(|error| {
-            // The keys matter more than the roster, and the seeds or the other members may still lead to the cluster.
+        let address_book = decode(now, &saved).unwrap_or_else(|error| {
+            // The keys matter more than the address book, and the seeds or the other members may still lead to the cluster.
             tracing::warn!(%error, "the saved members cannot be read: run `kv-demo join` if the node stays alone");
             Self::default()
         });
-        Self { saved, searched_at: now, ..roster }
+        Self { saved, searched_at: now, ..address_book }
     }
 
     /// Records the setting `--join` of this run, and drops the saved servers if it names wholly different seeds.
@@ -149,7 +149,7 @@ impl Roster {
             .map(|entry| entry.addr)
     }
 
-    /// Drops an absent member. Returns whether the roster had such a member.
+    /// Drops an absent member. Returns whether the address book had such a member.
     pub(super) fn forget(&mut self, name: &str) -> bool {
         let before = self.entries.len();
         self.entries
@@ -158,7 +158,7 @@ impl Roster {
         self.entries.len() < before
     }
 
-    /// Reads the member list. Returns the encoded roster if the caller must save it.
+    /// Reads the member list. Returns the encoded address book if the caller must save it.
     pub(super) fn update(&mut self, node: &Node, now: Instant) -> Option<Bytes> {
         let version = node.members_version();
         if self.members_version.replace(version) == Some(version) && now < self.refresh_at {
@@ -187,7 +187,8 @@ impl Roster {
         for (member, kind) in
             neighbors(node).into_iter().map(|it| (it, EntryKind::Node)).chain(servers)
         {
-            let entry = RosterEntry { addr: member.addr, kind, expires_at: None, sought_at: None };
+            let entry =
+                AddressBookEntry { addr: member.addr, kind, expires_at: None, sought_at: None };
             self.entries.insert(member.name.clone(), entry);
         }
         while self.entries.len() > MEMBERS_MAX {
@@ -224,13 +225,13 @@ impl Roster {
             node.set_addr(now, addr);
         }
         let has_moved = self.has_moved(node);
-        let is_wanted = |entry: &RosterEntry| match entry.kind {
+        let is_wanted = |entry: &AddressBookEntry| match entry.kind {
             // The missing nodes will find the cluster through the same seeds. Further invitations would only alarm
             // whoever has got their addresses.
             EntryKind::Node => !have_seeds_answered,
             // A server would admit the clone of a disk.
             EntryKind::Server if has_moved => false,
-            // Servers keep no roster of nodes, so only the name protects this search. One server leads to all others.
+            // Servers keep no address book of nodes, so only the name protects this search. One server leads to all others.
             EntryKind::Server => !node.members().live().any(|member| is_server(&member)),
             EntryKind::Departed => false,
         };
@@ -302,9 +303,9 @@ fn neighbors(node: &Node) -> Vec<Member<'_>> {
     ring
 }
 
-fn decode(now: Instant, saved: &[u8]) -> Result<Roster, Malformed> {
+fn decode(now: Instant, saved: &[u8]) -> Result<AddressBook, Malformed> {
     if saved.is_empty() {
-        return Ok(Roster::default());
+        return Ok(AddressBook::default());
     }
     let mut reader = Reader::new(saved);
     let (seeds, own_addr) = match reader.u8("version")? {
@@ -328,10 +329,15 @@ fn decode(now: Instant, saved: &[u8]) -> Result<Roster, Malformed> {
         let remaining = Duration::from_secs(reader.u64("expiry")?).min(KEPT_FOR);
         entries.insert(
             name,
-            RosterEntry { addr, kind, expires_at: Some(now + remaining), sought_at: Some(now) },
+            AddressBookEntry {
+                addr,
+                kind,
+                expires_at: Some(now + remaining),
+                sought_at: Some(now),
+            },
         );
     }
-    Ok(Roster { entries, seeds, own_addr, ..Roster::default() })
+    Ok(AddressBook { entries, seeds, own_addr, ..AddressBook::default() })
 }
 
 #[cfg(test)]
@@ -340,14 +346,14 @@ mod tests {
 
     use super::*;
 
-    /// A roster with the member `b`, which expires after 1 000 s.
+    /// An address book with the member `b`, which expires after 1 000 s.
     const FORMAT_1: &[u8] = b"\x01\x01b\x0d10.0.0.2:7946\x00\xe8\x07";
-    /// The same roster in today's format, of a node without seeds.
+    /// The same address book in today's format, of a node without seeds.
     const FORMAT_2: &[u8] = b"\x02\x00\x0d10.0.0.1:7946\x01b\x0d10.0.0.2:7946\x00\xe8\x07";
     const EMPTY: &[u8] = b"\x02\x00\x0d10.0.0.1:7946";
 
-    /// Runs a lone node for some seconds, and returns the roster that it has saved.
-    fn run_alone(mut roster: Roster, seconds: u64) -> Bytes {
+    /// Runs a lone node for some seconds, and returns the address book that it has saved.
+    fn run_alone(mut address_book: AddressBook, seconds: u64) -> Bytes {
         let identity = Identity {
             name: NodeName::new("a").unwrap(),
             addr: "10.0.0.1:7946".parse().unwrap(),
@@ -357,14 +363,15 @@ mod tests {
         let node =
             Node::new(Instant::ZERO, identity, Params::try_from(Config::lan()).unwrap(), [7; 32]);
         for second in 0..=seconds {
-            roster.update(&node, Instant::ZERO + Duration::from_secs(second));
+            address_book.update(&node, Instant::ZERO + Duration::from_secs(second));
         }
-        roster.saved
+        address_book.saved
     }
 
     #[test]
     fn an_absent_member_expires_by_the_running_time_of_several_starts() {
-        let restart = |saved, seconds| run_alone(Roster::restore(Instant::ZERO, saved), seconds);
+        let restart =
+            |saved, seconds| run_alone(AddressBook::restore(Instant::ZERO, saved), seconds);
         assert_eq!(restart(FORMAT_1.into(), 0), FORMAT_2);
         let saved = restart(FORMAT_1.into(), 600);
         assert_eq!(saved.len(), FORMAT_2.len());
@@ -372,23 +379,23 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_only_the_roster_has_can_be_forgotten() {
-        let mut roster = Roster::restore(Instant::ZERO, FORMAT_1.into());
-        assert!(!roster.forget("c") && roster.forget("b"));
-        assert_eq!(run_alone(roster, 0), EMPTY);
+    fn a_member_that_only_the_address_book_has_can_be_forgotten() {
+        let mut address_book = AddressBook::restore(Instant::ZERO, FORMAT_1.into());
+        assert!(!address_book.forget("c") && address_book.forget("b"));
+        assert_eq!(run_alone(address_book, 0), EMPTY);
     }
 
     #[test]
     fn only_wholly_different_seeds_drop_the_saved_servers() {
         let restart = |saved: &Bytes, seeds: &[&str]| {
-            let mut roster = Roster::restore(Instant::ZERO, saved.clone());
-            roster.set_seeds(seeds.iter().map(ToString::to_string).collect());
-            let names: String = roster.unmet().map(names::text).collect();
-            (names, run_alone(roster, 0))
+            let mut address_book = AddressBook::restore(Instant::ZERO, saved.clone());
+            address_book.set_seeds(seeds.iter().map(ToString::to_string).collect());
+            let names: String = address_book.unmet().map(names::text).collect();
+            (names, run_alone(address_book, 0))
         };
         let with_server = [FORMAT_1, b"\x01s\x0d10.0.0.3:7946\x01\xe8\x07"].concat().into();
         let (names, saved) = restart(&with_server, &["x", "y"]);
-        assert_eq!(names, "bs", "a roster without seeds counts as unchanged");
+        assert_eq!(names, "bs", "an address book without seeds counts as unchanged");
         assert_eq!(restart(&saved, &["y", "z"]).0, "bs");
         let (names, seedless) = restart(&saved, &[]);
         assert_eq!((&*names, &*restart(&seedless, &["z"]).0), ("bs", "bs"));

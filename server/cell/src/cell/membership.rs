@@ -76,7 +76,7 @@ struct LeaderView {
 
 /// The members of a cell. `names` and `removed` are replicated, and the other fields are local observations.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Roster {
+pub(super) struct Membership {
     pub(super) names: BTreeMap<ServerId, Bytes>,
     /// Servers removed by an operator, which may not join again.
     removed: BTreeSet<ServerId>,
@@ -90,7 +90,7 @@ pub(super) struct Roster {
     dead_since: BTreeMap<ServerId, Instant>,
 }
 
-impl Roster {
+impl Membership {
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         out.put_count(self.names.len());
         for (server, name) in &self.names {
@@ -103,15 +103,15 @@ impl Roster {
 
     /// Decodes the replicated fields.
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
-        let mut roster = Self::default();
+        let mut membership = Self::default();
         for _ in 0..reader.count(REMOVED_MAX, "servers")? {
             let server = ServerId(reader.u64("server")?);
-            roster.names.insert(server, reader.owned(NAME_MAX, "name")?);
+            membership.names.insert(server, reader.owned(NAME_MAX, "name")?);
         }
         for _ in 0..reader.count(REMOVED_MAX, "servers")? {
-            roster.removed.insert(ServerId(reader.u64("server")?));
+            membership.removed.insert(ServerId(reader.u64("server")?));
         }
-        Ok(roster)
+        Ok(membership)
     }
 
     /// Replaces the replicated fields, and keeps the local observations.
@@ -308,18 +308,18 @@ impl Cell {
         }
         let Settings { id, .. } = self.settings;
         let servers = [self.consensus.voters(), self.consensus.learners()].concat();
-        let (level, common) = (self.state.level(), self.roster.common_level(id, &servers));
+        let (level, common) = (self.state.level(), self.membership.common_level(id, &servers));
         if level < common {
             // Admit no server until the new level is applied, because a newcomer might be unable to read that level.
             self.consensus.propose(vec![encode_entry(Command::RaiseVersion(common))]);
             return;
         }
-        let discovered = self.roster.discovered.keys().copied();
+        let discovered = self.membership.discovered.keys().copied();
         let view = LeaderView {
             healthy: servers.into_iter().filter(|&server| self.is_healthy(server)).collect(),
             cleared: discovered.filter(|&server| self.is_cleared(server)).collect(),
         };
-        let change = self.roster.next_change(self.now, cell, id, level, &self.consensus, &view);
+        let change = self.membership.next_change(self.now, cell, id, level, &self.consensus, &view);
         if let Some(change) = change {
             self.propose_change(change, false);
         }
@@ -339,7 +339,7 @@ impl Cell {
         let (MembershipChange::AddLearner(server)
         | MembershipChange::AddVoter(server)
         | MembershipChange::Remove(server)) = change;
-        let context = self.roster.change_context(server, by_operator);
+        let context = self.membership.change_context(server, by_operator);
         self.consensus.propose_change(change, &context)
     }
 }

@@ -32,13 +32,13 @@ impl Fleet {
         }
         self.delay_network();
         if self.chance.happens(HALF) {
-            // A run in which the node meets nobody must keep the roster.
+            // A run in which the node meets nobody must keep the address book.
             self.start(0);
             self.wait_between(1, 4)?;
             self.stop(&[0])?;
             self.delay_network();
         }
-        self.reached.insert(Rule::ReunionByRoster);
+        self.reached.insert(Rule::ReunionByAddressBook);
         self.recover()
     }
 
@@ -74,7 +74,7 @@ impl Fleet {
         self.watch_neighbors()
     }
 
-    /// Restarts a sole node whose roster is its only way to the server.
+    /// Restarts a sole node whose address book is its only way to the server.
     pub(super) fn restart_beside_server(&mut self) -> Verdict {
         let rule =
             *self.chance.pick(&[Rule::ServerSearch, Rule::MovedToServer, Rule::ChangedSeeds]);
