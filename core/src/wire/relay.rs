@@ -155,7 +155,7 @@ impl<'a> Piece<'a> {
     }
 
     /// Returns whether the piece holds the whole payload.
-    pub(crate) const fn is_whole(&self) -> bool {
+    pub(crate) const fn has_whole_payload(&self) -> bool {
         self.data.payload.len() == self.total as usize
     }
 
@@ -202,7 +202,7 @@ impl<'a> Piece<'a> {
             Scope::Detour(span) => (2, Some(span)),
             Scope::Cluster => (3, None),
         };
-        let partial = if self.is_whole() { 0 } else { PARTIAL };
+        let partial = if self.has_whole_payload() { 0 } else { PARTIAL };
         let requested = if self.data.off_tree { REQUESTED } else { 0 };
         let kind = if self.count == 1 { KIND_PIECE } else { bundle::KIND };
         Header::put(sink, kind, scope | partial | requested, self.data.channel)?;
@@ -214,7 +214,7 @@ impl<'a> Piece<'a> {
         sink.put(&self.position.feed.to_be_bytes())?;
         sink.put(&self.position.serial.to_be_bytes())?;
         sink.put(&self.unsettled.to_be_bytes())?;
-        if !self.is_whole() {
+        if !self.has_whole_payload() {
             put_numbers(sink, [self.offset, self.total])?;
         }
         encode_data(&self.data, sink)

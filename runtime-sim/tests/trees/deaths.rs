@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use rumormill_sim::Link;
 
 use super::cast::{Cast, MS, REPAIR, SECOND, addr, churn_seconds, id, seeds};
-use super::graphs::{Graph, bus, cube, is_whole, regular, ring};
+use super::graphs::{Graph, bus, cube, is_connected, regular, ring};
 
 /// Half of all members die and come back per minute while others talk.
 #[test]
@@ -99,7 +99,7 @@ fn cut_vertex_of_a_list_alone(graph: impl Fn() -> Graph, vertex: usize) {
 fn part(cast: &mut Cast, moment: Moment, vertex: usize) -> [usize; 2] {
     let origins = [0, cast.size() - 1];
     cast.warm(&origins);
-    assert!(!is_whole(&cast.graph, &BTreeSet::from([vertex])), "it parts the list");
+    assert!(!is_connected(&cast.graph, &BTreeSet::from([vertex])), "it parts the list");
     assert_eq!(cast.world.watch().degraded, [], "nobody is dead yet");
     let number = pass_on_and_die(cast, moment, vertex);
     cast.assert_repaired(number..number + 1);

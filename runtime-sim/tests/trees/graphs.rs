@@ -43,7 +43,8 @@ pub(crate) fn regular(size: usize, seed: u64) -> Graph {
     let mut rng = Chance::child(seed, Part::Scenario);
     loop {
         let graph = of_edges(size, (0..5).flat_map(|_| pairs(size, &mut rng)));
-        if graph.iter().all(|neighbors| neighbors.len() == 5) && is_whole(&graph, &BTreeSet::new())
+        if graph.iter().all(|neighbors| neighbors.len() == 5)
+            && is_connected(&graph, &BTreeSet::new())
         {
             return graph;
         }
@@ -57,7 +58,7 @@ fn pairs(size: usize, rng: &mut Chance) -> Vec<(usize, usize)> {
 }
 
 /// Whether all nodes but those without reach each other.
-pub(crate) fn is_whole(graph: &Graph, without: &BTreeSet<usize>) -> bool {
+pub(crate) fn is_connected(graph: &Graph, without: &BTreeSet<usize>) -> bool {
     let there = |node: &usize| !without.contains(node);
     let Some(first) = (0..graph.len()).find(there) else { return true };
     let (mut reached, mut left) = (BTreeSet::from([first]), vec![first]);

@@ -81,7 +81,7 @@ impl Packer {
     ) -> bool {
         let first = &self.first;
         let len = self.entries.len().max(BundleEntry::OVERHEAD + first.bytes.len());
-        let fits = first.is_whole()
+        let fits = first.has_whole_payload()
             && first.count() < BUNDLED_MAX
             && sequence > self.last_sequence
             && len + BundleEntry::OVERHEAD + payload.len() <= self.room;

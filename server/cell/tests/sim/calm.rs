@@ -127,7 +127,7 @@ fn uncommitted_entries_are_also_truncated_on_disk() {
     }
     cell.wait(5 * SECOND);
     cell.restart(leader);
-    cell.run(5 * SECOND, World::is_whole);
+    cell.run(5 * SECOND, World::is_formed);
 }
 
 /// Several writes wait for one slow disk. When the disk finishes the first write, the later ones are not safe yet.
@@ -163,7 +163,7 @@ fn a_change_of_the_servers_outlives_a_power_failure() {
     cell.lose(others[1]);
     cell.restart(leader);
     cell.restart(newcomer);
-    cell.run(5 * SECOND, World::is_whole);
+    cell.run(5 * SECOND, World::is_formed);
 }
 
 /// Then it has no leader, and a stale backup of it is all that is left.
@@ -222,7 +222,7 @@ fn a_server_invited_by_a_dead_founder_joins_the_others() {
     for &server in &servers[2..4] {
         cell.world.start_at(server, cell.world.now);
     }
-    cell.run(10 * SECOND, World::is_whole);
+    cell.run(10 * SECOND, World::is_formed);
 }
 
 /// The lost servers may have granted locks of which the last one never heard.
@@ -270,7 +270,7 @@ fn tokens_grow_though_the_last_server_had_missed_some() {
     let remains = Remains::open(others[0], disk).unwrap().unwrap();
     assert!(remains.last_entry().1 < missed && remains.others().count() == 2);
     let founder = cell.world.found_anew(others[0], remains);
-    cell.run(5 * SECOND, World::is_whole);
+    cell.run(5 * SECOND, World::is_formed);
     cell.ask(founder, open(2)).unwrap();
     assert!(token(cell.ask(founder, lock("missed", 2))) > missed);
     let state = cell.world.last_state().unwrap();
@@ -284,10 +284,10 @@ fn tokens_grow_though_the_last_server_had_missed_some() {
 fn the_only_voter_says_nothing_in_a_term_that_its_disk_does_not_have() {
     let mut cell = Trio::without_servers(1);
     let voter = cell.world.add_server("server-0".into(), 1, 1 << 20, 0);
-    cell.run(5 * SECOND, World::is_whole);
+    cell.run(5 * SECOND, World::is_formed);
     let learner = cell.world.add_server("server-1".into(), 0, 1 << 20, cell.world.now);
     cell.world.servers.get_mut(&learner).unwrap().reads = command::LEVEL;
-    cell.run(5 * SECOND, World::is_whole);
+    cell.run(5 * SECOND, World::is_formed);
     let term = |cell: &Trio| cell.world.servers[&learner].cell.as_ref().unwrap().term();
     let before = term(&cell);
     cell.world.servers.get_mut(&voter).unwrap().disk_takes = Time::MAX >> 20;

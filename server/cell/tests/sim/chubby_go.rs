@@ -49,7 +49,7 @@ fn many_pending_requests_are_served_by_the_next_leader() {
         cell.txn(others[0], [lock("file", 1, Write)]);
         cell.txn(others[1], [release("file", 1)]);
         cell.world.start_at(leader, cell.world.now);
-        cell.run(5 * SECOND, World::is_whole);
+        cell.run(5 * SECOND, World::is_formed);
     }
 }
 
@@ -71,7 +71,7 @@ fn a_snapshot_has_all_that_clients_have_and_takes_the_place_of_the_log() {
     }
     // A new server can only learn the state from a snapshot.
     let newcomer = cell.world.add_server("server-3".into(), 3, 1 << 10, cell.world.now);
-    cell.run(5 * SECOND, |world| world.is_whole() && world.is_settled());
+    cell.run(5 * SECOND, |world| world.is_formed() && world.is_settled());
     assert_eq!(look(&cell.world, newcomer), all);
     // So can all servers after a power failure.
     for server in cell.world.running() {
@@ -79,7 +79,7 @@ fn a_snapshot_has_all_that_clients_have_and_takes_the_place_of_the_log() {
         assert!(log.len() < 50 && log.keys().all(|&index| index > written), "{:?}", log.keys());
         cell.restart(server);
     }
-    cell.run(5 * SECOND, World::is_whole);
+    cell.run(5 * SECOND, World::is_formed);
     for server in cell.world.running() {
         assert_eq!(look(&cell.world, server), all);
     }

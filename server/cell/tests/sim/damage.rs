@@ -25,7 +25,7 @@ impl World {
 
     pub(super) fn is_restored(&self) -> bool {
         let mut running = self.servers.values().filter_map(|server| server.cell.as_ref());
-        self.is_whole() && !running.any(Cell::has_loss)
+        self.is_formed() && !running.any(Cell::has_loss)
     }
 }
 
@@ -50,8 +50,8 @@ impl Story {
 
     /// Waits until all servers take part again. Returns the running servers and the voters; `None` for fewer than 3 voters.
     pub(super) fn restored_servers(&mut self) -> Option<(Vec<ServerId>, Vec<ServerId>)> {
-        let is_whole = self.run(MENDED_WITHIN, |story| story.world.is_restored());
-        assert!(is_whole, "a server does not take part: {}", self.world.describe());
+        let is_formed = self.run(MENDED_WITHIN, |story| story.world.is_restored());
+        assert!(is_formed, "a server does not take part: {}", self.world.describe());
         let voters = self.world.voters().filter(|voters| voters.len() >= 3)?;
         Some((self.world.running(), voters))
     }
@@ -101,7 +101,7 @@ fn a_damaged_server_does_not_vote_before_others_have_restored_it() {
         let state = cell.world.last_state().unwrap();
         assert!(state.get(b"key").is_some(), "seed {seed}: it is forgotten");
         cell.restart(damaged);
-        cell.run(10 * SECOND, World::is_whole);
+        cell.run(10 * SECOND, World::is_formed);
     }
 }
 

@@ -19,7 +19,7 @@ fn the_log_has_only_entries_that_all_servers_can_read() {
         let server = cell.world.add_server(format!("server-{index}").into(), 3, 1 << 20, 0);
         cell.world.servers.get_mut(&server).unwrap().reads = 0;
     }
-    cell.run(5 * SECOND, World::is_whole);
+    cell.run(5 * SECOND, World::is_formed);
     let (leader, others) = cell.servers();
     for server in [others[0], leader] {
         cell.world.servers.get_mut(&server).unwrap().reads = LEVEL;
@@ -43,7 +43,7 @@ fn the_log_has_only_entries_that_all_servers_can_read() {
     for server in cell.world.running() {
         cell.restart(server);
     }
-    cell.run(5 * SECOND, World::is_whole);
+    cell.run(5 * SECOND, World::is_formed);
     cell.ask(leader, put("key")).unwrap();
     assert_eq!(level(&cell.world), LEVEL);
 }

@@ -168,7 +168,7 @@ impl Story {
     /// Nothing goes wrong any more, and everything must have been right.
     fn end(&mut self) {
         self.faults.end(&mut self.world);
-        let is_mended = self.run(MENDED_WITHIN, |story| story.world.is_whole());
+        let is_mended = self.run(MENDED_WITHIN, |story| story.world.is_formed());
         assert!(is_mended, "the cell does not recover: {}", self.world.describe());
         self.run(CALM, |_| false);
         self.is_over = true;
@@ -217,7 +217,7 @@ fn servers_found_one_cell_whatever_goes_wrong() {
         let mut story = Story::quiet(seed, is_traced);
         story.run(6 * SECOND, |_| false);
         story.faults.end(&mut story.world);
-        let is_founded = story.run(MENDED_WITHIN, |story| story.world.is_whole());
+        let is_founded = story.run(MENDED_WITHIN, |story| story.world.is_formed());
         assert!(is_founded, "there is no cell: {}", story.world.describe());
     }
 }

@@ -85,8 +85,8 @@ impl Story {
         self.faults.end(&mut self.world);
         self.world.has_old_copies = true;
         for _ in 0..TIMES {
-            let is_whole = self.run(MENDED_WITHIN, |story| story.world.is_whole());
-            assert!(is_whole, "a server does not take part: {}", self.world.describe());
+            let is_formed = self.run(MENDED_WITHIN, |story| story.world.is_formed());
+            assert!(is_formed, "a server does not take part: {}", self.world.describe());
             let servers = self.world.running();
             if self.world.voters().is_none_or(|voters| voters.len() < 3) {
                 break;

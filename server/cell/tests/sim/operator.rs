@@ -174,7 +174,7 @@ impl Story {
 
     /// Lost servers start again with their old disks, which nobody should let happen, when the new cell is complete.
     pub(crate) fn let_the_lost_come_back(&mut self) {
-        let is_complete = |story: &Self| story.world.is_whole() && story.world.is_settled();
+        let is_complete = |story: &Self| story.world.is_formed() && story.world.is_settled();
         if self.run(MENDED_WITHIN, is_complete) {
             // Whoever comes later could join either cell.
             self.faults.end_joining();

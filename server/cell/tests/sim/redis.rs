@@ -76,7 +76,7 @@ fn half_a_long_write_goes_with_its_leader() {
         let len = ask(&mut cell, others[0], &format!("STRLEN {delay}"));
         assert!(len == ":0\r\n" || len == format!(":{}\r\n", long.len()), "{len:?}");
         cell.world.start_at(leader, cell.world.now);
-        cell.run(10 * SECOND, World::is_whole);
+        cell.run(10 * SECOND, World::is_formed);
     }
 }
 
@@ -90,7 +90,7 @@ fn locks_and_watches_outlive_snapshots() {
         ask(&mut cell, leader, &format!("SET other {}", "x".repeat(1_000)));
     }
     cell.restart(others[0]);
-    cell.run(5 * SECOND, World::is_whole);
+    cell.run(5 * SECOND, World::is_formed);
     cell.wait(SECOND);
     let (data, now_ms) = cell.world.servers[&others[0]].cell.as_ref().unwrap().data().unwrap();
     let key = Bytes::from("watched");
@@ -152,7 +152,7 @@ fn a_leader_and_a_follower_that_were_away_show_nothing_old() {
         cell.world.add_server(format!("server-{index}").into(), 5, 1 << 20, 0);
     }
     cell.world.servers.values_mut().for_each(|server| server.reads = LEVEL);
-    cell.run(5 * SECOND, |world: &World| world.is_whole() && world.last_data().is_some());
+    cell.run(5 * SECOND, |world: &World| world.is_formed() && world.last_data().is_some());
     let (leader, others) = cell.servers();
     let until = cell.world.now + 3 * SECOND;
     for away in [leader, others[0]] {

@@ -55,7 +55,7 @@ fn each_next_leader_has_all_data() {
         cell.world.stop(leader);
         assert_eq!(ask(&mut cell, others[1], "DBSIZE"), format!(":{keys}\r\n"));
         cell.world.start_at(leader, cell.world.now);
-        cell.run(5 * SECOND, World::is_whole);
+        cell.run(5 * SECOND, World::is_formed);
     }
 }
 
@@ -76,7 +76,7 @@ fn no_write_is_lost_when_servers_change_behind_a_cut() {
     }
     let least = if cell.answer(late).0.is_ok() { 5 } else { 4 };
     cell.wait(5 * SECOND);
-    cell.run(10 * SECOND, World::is_whole);
+    cell.run(10 * SECOND, World::is_formed);
     let pushed = ask(&mut cell, others[2], "LRANGE list 0 3").replace("\r\n$1\r\n", " ");
     assert_eq!(pushed, "*4 a b c d\r\n");
     let found = ask(&mut cell, others[2], "LLEN list");
@@ -98,7 +98,7 @@ fn nothing_is_missing_when_all_start_again() {
         let any = cell.world.servers.keys().copied().next().unwrap();
         cell.run(SECOND, |world| world.servers[&any].cell.is_some());
         assert_eq!(ask(&mut cell, any, "LLEN list"), format!(":{len}\r\n"));
-        cell.run(5 * SECOND, World::is_whole);
+        cell.run(5 * SECOND, World::is_formed);
     }
 }
 
@@ -159,7 +159,7 @@ fn servers_killed_beside_their_snapshots_start_again() {
             cell.wait(round * MS);
         }
         start_all(&mut cell);
-        cell.run(10 * SECOND, |world| world.is_whole() && world.leader().is_some());
+        cell.run(10 * SECOND, |world| world.is_formed() && world.leader().is_some());
     }
     let (leader, _) = cell.servers();
     let len = ask(&mut cell, leader, "STRLEN text");

@@ -55,7 +55,7 @@ fn a_server_with_a_truncated_log_does_not_vote_on_it() {
         restart_with(&mut cell, others[0], old);
         cell.world.network.cut.clear();
         cell.world.start_at(leader, cell.world.now + 500 * MS);
-        cell.run(10 * SECOND, World::is_whole);
+        cell.run(10 * SECOND, World::is_formed);
         cell.ask(leader, put("other")).unwrap();
         assert!(
             cell.world.last_state().unwrap().get(b"key").is_some(),
@@ -112,7 +112,9 @@ fn old_copies_take_nothing_back() {
             cell.run(15 * SECOND, |world| {
                 let applied: Vec<_> =
                     world.running().iter().map(|&id| world.cell(id).applied()).collect();
-                world.is_whole() && applied.len() == 3 && applied.iter().all(|it| *it == applied[0])
+                world.is_formed()
+                    && applied.len() == 3
+                    && applied.iter().all(|it| *it == applied[0])
             });
         }
         let lost = written

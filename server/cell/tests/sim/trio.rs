@@ -27,7 +27,7 @@ impl Trio {
         for index in 0..3 {
             cell.world.add_server(format!("server-{index}").into(), 3, snapshot_after, 0);
         }
-        cell.run(5 * SECOND, World::is_whole);
+        cell.run(5 * SECOND, World::is_formed);
         cell
     }
 

@@ -420,7 +420,7 @@ impl World {
 
     /// Returns whether all servers serve one cell and know its leader, and the servers of a lost cell know that they
     /// were removed.
-    pub(crate) fn is_whole(&self) -> bool {
+    pub(crate) fn is_formed(&self) -> bool {
         let mut lost = self.servers.values().filter(|server| server.is_lost);
         if !lost.all(|server| server.cell.as_ref().is_some_and(Cell::is_removed)) {
             return false;
