@@ -664,11 +664,12 @@ def check_flags():
 
 
 def check_example():
-    """The README's Rust must be an excerpt of the tutorial's, which a doctest runs."""
-    excerpt = re.search(r"```rust\n(.*?)```", (ROOT / "README.md").read_text(), re.S)[1]
-    tutorial = (ROOT / "runtime-tokio/README.md").read_text()
-    strange = [line for line in excerpt.splitlines() if line.strip() not in tutorial]
-    assert not strange, f"runtime-tokio/README.md lacks these lines of the README: {strange}"
+    """Each Rust block of the README must be an excerpt of a crate's README, which a doctest runs."""
+    excerpts = re.findall(r"```rust\n(.*?)```", (ROOT / "README.md").read_text(), re.S)
+    for excerpt, page in zip(excerpts, ("runtime-tokio/README.md", "core/README.md"), strict=True):
+        tested = (ROOT / page).read_text()
+        strange = [line for line in excerpt.splitlines() if line.strip() not in tested]
+        assert not strange, f"{page} lacks these lines of the README: {strange}"
 
 
 def check_rules():
