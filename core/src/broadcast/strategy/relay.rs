@@ -1,9 +1,10 @@
-//! The relay strategy, which chooses a new forwarding tree for each datagram of a broadcast.
+//! The relay strategy, which chooses a new forwarding tree for each piece of a broadcast.
 //!
 //! It is used by members that discover their own links, as long as all members with links support it. This file
 //! connects the node to the mechanisms in [`relay`](crate::broadcast::relay).
 //!
-//! A broadcast is cut into *pieces* that each fit a datagram. Each copy of a piece carries a *scope*, the set of
+//! A broadcast is cut into *pieces* that each fit a datagram, or on a fast path a train of up to 64 datagrams.
+//! Each copy of a piece carries a *scope*, the set of
 //! members to which the recipient must deliver it. Nearby members form a *region*. Suppose that a large cluster
 //! includes A and B in Frankfurt, and C and D in Tokyo:
 //!
