@@ -283,7 +283,7 @@ impl Identity {
         unix_time: Duration,
         random: [u8; 4],
     ) -> Self {
-        // An absurd clock must leave room for refutations, and members ignore the incarnation 0.
+        // A clock beyond the year 2106 is wrong, and members would ignore the incarnation 0.
         let seconds = u32::try_from(unix_time.as_secs()).unwrap_or(u32::MAX / 2).max(1);
         let boot_epoch = BootEpoch(u32::from_be_bytes(random));
         Self { name, addr, incarnation: Incarnation(seconds), boot_epoch }

@@ -212,6 +212,7 @@ impl Cluster {
     /// ```
     ///
     /// The quick restart of a member that shows no boot epoch goes unnoticed, unless its metadata changes.
+    /// The boot epoch also becomes `None` without a restart, if a member's tags grow too long.
     #[must_use]
     #[track_caller]
     pub fn watch_all(&self) -> Watch {

@@ -22,6 +22,9 @@ use crate::request::RequestError;
 const CONCURRENCY: usize = 32;
 /// Time after which an unanswered request gives up its place by default. Otherwise dead members could fill all places.
 const PLACE_TIMEOUT: Duration = Duration::from_millis(500);
+/// Length of payload for which a request gets one `PLACE_TIMEOUT`. Long requests may still be on the link, where further ones
+/// would delay them all.
+const BYTES_PER_PLACE_TIMEOUT: usize = 4 << 10;
 
 /// A request for many members; see [`Cluster::query`].
 #[derive(Clone, Debug)]
@@ -50,7 +53,9 @@ impl Query {
     /// Sets the maximum number of requests in flight. 0 counts as 1.
     ///
     /// By default, a query has 32 places, and a request gives up its place after 500 ms while it keeps waiting for its answer.
-    /// With this call the limit is strict, which suits large payloads, and handlers that must not all work at once. However,
+    /// Each 4 KiB of payload add another 500 ms.
+    ///
+    /// With this call the limit is strict, which suits large answers, and handlers that must not all work at once. However,
     /// a silent member then keeps its place until it is declared dead or
     /// the query times out. If such members fill all places, the remaining ones are [not asked](RequestError::NotAsked).
     pub fn concurrency(mut self, limit: usize) -> Self {
@@ -96,6 +101,9 @@ impl Cluster {
         // Suspects probably stay silent, so they should not take the places of members that would answer.
         recipients.sort_by_key(|member| member.state != MemberState::Alive);
 
+        let timeouts =
+            u32::try_from(payload.len() / BYTES_PER_PLACE_TIMEOUT + 1).unwrap_or(u32::MAX);
+        let place_timeout = PLACE_TIMEOUT * timeouts;
         let started_at = Instant::now();
         let places = Arc::new(Semaphore::new(concurrency.unwrap_or(CONCURRENCY)));
         let mut answers = Answers { requests: JoinSet::new(), names: HashMap::new() };
@@ -120,7 +128,7 @@ impl Cluster {
                 }
                 let mut request = pin!(cluster.request(&name, channel, &payload, remaining));
                 if concurrency.is_none() {
-                    if let Ok(outcome) = time::timeout(PLACE_TIMEOUT, &mut request).await {
+                    if let Ok(outcome) = time::timeout(place_timeout, &mut request).await {
                         return outcome;
                     }
                     drop(place);

@@ -11,7 +11,7 @@ use rumormill::{Instant, Node, RumorId};
 
 /// Maximum length of a write that is broadcast. It has room for a value of 16 KiB with its key.
 const LEN_MAX: usize = 17 << 10;
-/// Rate of one map's large writes above which they are fetched. It also limits the burst that a later broadcast must wait for.
+/// Rate of a member's large writes above which they are fetched. It also limits the burst that a later broadcast must wait for.
 const BYTES_PER_SECOND: usize = 64 << 10;
 /// Time within which writes count as one burst, and so do not see each other as a queue.
 const BURST_TIME: Duration = Duration::from_millis(5);
@@ -21,6 +21,8 @@ const IN_TRANSIT_MAX: usize = 6 << 10;
 const LATE_AFTER: Duration = Duration::from_millis(500);
 /// Time for which writes are fetched after a queue has shown. Without the pause, each ack would let the queue fill again.
 const PAUSE: Duration = Duration::from_secs(10);
+/// The pause after a late ack. It is longer, because the next burst would delay the member's broadcasts as much again.
+const PAUSE_AFTER_LATE: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 struct SentWrite {
@@ -29,18 +31,40 @@ struct SentWrite {
     len: usize,
 }
 
+/// The large writes of all maps of a member, which share one queue.
 #[derive(Debug)]
 pub(super) struct LargeWrites {
     limiter: LargeRumorLimiter,
     /// The broadcasts of the rounds with large writes that may lack their acks, oldest first. Acks also show the queues at relays and recipients.
     in_transit: VecDeque<SentWrite>,
     paused_until: Instant,
+    /// Whether the member is leaving. Its leave would wait for the slowest recipient of a broadcast, but needs only one fetch.
+    pub(super) is_leaving: bool,
+}
+
+impl Default for LargeWrites {
+    fn default() -> Self {
+        let limiter = LargeRumorLimiter::new(LEN_MAX, BYTES_PER_SECOND);
+        Self {
+            limiter,
+            in_transit: VecDeque::new(),
+            paused_until: Instant::ZERO,
+            is_leaving: false,
+        }
+    }
 }
 
 impl LargeWrites {
-    pub(super) const fn new() -> Self {
-        let limiter = LargeRumorLimiter::new(LEN_MAX, BYTES_PER_SECOND);
-        Self { limiter, in_transit: VecDeque::new(), paused_until: Instant::ZERO }
+    /// Forgets the broadcasts that have their acks, and notices late ones. Call this at the start of each turn.
+    pub(super) fn check_acks(&mut self, node: &Node, now: Instant) {
+        while self.in_transit.front().is_some_and(|write| !node.is_in_transit(&write.id)) {
+            self.in_transit.pop_front();
+        }
+        if self.in_transit.front().is_some_and(|write| write.at + LATE_AFTER < now) {
+            tracing::debug!("a broadcast is late, so members will fetch the maps' large values");
+            self.paused_until = now + PAUSE_AFTER_LATE;
+            self.in_transit.clear();
+        }
     }
 
     /// Returns whether a write of `len` bytes may be broadcast. `holders` counts the other members that have the map.
@@ -51,13 +75,13 @@ impl LargeWrites {
         holders: usize,
         len: usize,
     ) -> bool {
-        if !self.limiter.try_admit(now, len) || now < self.paused_until {
+        if !self.limiter.try_admit(now, len) || now < self.paused_until || self.is_leaving {
             return false;
         }
-        self.in_transit.retain(|write| node.is_in_transit(&write.id));
-        if self.has_queue(now) {
+        let earlier = self.in_transit.iter().filter(|write| write.at + BURST_TIME < now);
+        if earlier.map(|write| write.len).sum::<usize>() > IN_TRANSIT_MAX {
             tracing::debug!(
-                "broadcasts are queueing, so members will fetch the large values of a map"
+                "broadcasts are queueing, so members will fetch the maps' large values"
             );
             self.paused_until = now + PAUSE;
             return false;
@@ -65,12 +89,6 @@ impl LargeWrites {
         // A broadcast also goes to the members without this map.
         let is_widely_held = 2 * (holders + 1) >= node.live_members();
         is_widely_held && is_paced(node) && !node.is_backlogged()
-    }
-
-    fn has_queue(&self, now: Instant) -> bool {
-        let earlier = self.in_transit.iter().filter(|write| write.at + BURST_TIME < now);
-        earlier.map(|write| write.len).sum::<usize>() > IN_TRANSIT_MAX
-            || self.in_transit.front().is_some_and(|write| write.at + LATE_AFTER < now)
     }
 
     /// Records a broadcast of a round in which a large write was admitted.

@@ -71,11 +71,18 @@ impl Replica {
         }
         let asked = self.handoff.candidates;
         let has_staying_answer = core::mem::take(&mut self.handoff.has_staying_answer);
-        let count = if asked == 0 || !self.handoff.has_started {
+        let leaving = self.peers.values().filter(|peer| peer.role == Some(HandoffRole::Leaving));
+        let count = if self.handoff.has_started && self.has_own_unbroadcast_news(now) {
+            // Every member must fetch these writes, and would otherwise learn of them only after the leave.
+            self.peers.len()
+        } else if asked == 0 || !self.handoff.has_started {
             FIRST_CANDIDATES
         } else if has_staying_answer {
             // That member is probably fetching, and further ones would compete for our link. But its own link may be slow.
             asked + asked.div_ceil(4)
+        } else if leaving.count() >= asked {
+            // Most of the cluster seems to be leaving, so an heir is rare.
+            self.peers.len()
         } else {
             2 * asked
         };

@@ -77,6 +77,11 @@ impl Replica {
         self.store.origins.iter().any(|(_, known)| self.entry(now, known.id).is_unbroadcast)
     }
 
+    /// Like [`has_unbroadcast_news`](Self::has_unbroadcast_news), but only for this node's own writes.
+    pub(super) fn has_own_unbroadcast_news(&self, now: Now) -> bool {
+        self.entry(now, self.store.origins.get(Origins::OWN).id).is_unbroadcast
+    }
+
     /// Drops the `unbroadcast` entries of origins that are retired, or are still unknown after the fetch has ended.
     pub(super) fn forget_unknown_origins(&mut self) {
         if self.fetch.is_none() {

@@ -171,10 +171,15 @@ fn a_handoff_asks_few_members_and_further_ones_when_those_are_gone() {
         sleep(SECOND).await;
         assert!((1..19).contains(&(count_sent() - before)), "{}", count_sent() - before);
 
-        sim.partition(&["m01", "m02"]);
-        fill(&maps[1], "large", 1, 50_000);
+        // Everybody must hear of a last write that is not broadcast.
+        fill(&maps[1], "large", 1, 20_000);
         members[1].hand_off(SECOND).await?;
-        assert!(maps[2].get("large0").is_some());
+        sim.wait_until(SECOND / 10, || maps.iter().all(|map| map.get("large0").is_some())).await;
+
+        sim.partition(&["m02", "m03", "m04", "m05"]);
+        for member in &members[2..5] {
+            member.hand_off(SECOND).await?;
+        }
         Ok(())
     });
 }

@@ -51,3 +51,19 @@ fn a_hot_key_builds_no_queue_on_a_narrow_link() {
         Ok(())
     });
 }
+
+#[test]
+fn bursts_are_fetched_once_a_slow_member_has_acknowledged_one_late() {
+    simulate(0..2, async |sim| {
+        let members = start_many::<2>(&sim).await;
+        let maps = open_maps(&members).await;
+        sim.set_bandwidth("m01", 256_000);
+        for is_broadcast in [true, false] {
+            let before = count_datagram_bytes(&members[0]);
+            (0..5).try_for_each(|key| maps[0].set(&key.to_string(), [7; 8_000]))?;
+            sleep(15 * SECOND).await;
+            assert_eq!(count_datagram_bytes(&members[0]) - before > 40_000, is_broadcast);
+        }
+        Ok(())
+    });
+}
