@@ -8,6 +8,7 @@ use rumormill::{Channel, Event, Instant, NodeName, Params};
 use rumormill_sim::{App, Ctl, Latency, Network, ProcessId, Ratio, Spawn, World};
 
 use super::discovery::Discovery;
+use super::large_writes::LargeWrites;
 use super::replication::{Lifetime, Replication, Time, TombstoneLimits};
 use crate::shared::tags::MAPS_TAG;
 
@@ -42,7 +43,7 @@ impl App for Member {
             discovery.turn(node, now);
             discovery.check_silence(node, now, MAP, false);
             map.set_holders(time(now), discovery.holders(MAP));
-            map.turn(node, time(now));
+            map.turn(node, time(now), &mut LargeWrites::default());
         });
     }
 
