@@ -37,7 +37,7 @@ pub(super) struct ServerArgs {
     #[arg(long, value_name = "[NAME/]HOST[:PORT]|_SERVICE,...", value_parser = values::seeds)]
     join: Vec<Listed<Seed>>,
     /// Tags that this member announces, such as role=web,port=8080. The flag may be repeated. All members see the tags,
-    /// including Serf's agents
+    /// including Serf's agents. These tags share 512 bytes with Rumormill's own
     #[arg(long, value_name = "NAME=VALUE,...", value_parser = values::tags)]
     tag: Vec<Listed<Tag>>,
     /// DNS server that resolves the names in --join. Without this flag, the system's resolver looks up hosts, and the
