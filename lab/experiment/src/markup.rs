@@ -1,6 +1,6 @@
 //! Text in HTML and SVG.
 
-use kv_config::terminal::steers;
+use kv_config::terminal::needs_escape;
 
 /// Escapes text for HTML and SVG. Characters that change the direction of text are written as escapes, as on terminals.
 pub(crate) fn escaped(text: &str) -> String {
@@ -12,7 +12,9 @@ pub(crate) fn escaped(text: &str) -> String {
             '>' => safe.push_str("&gt;"),
             '"' => safe.push_str("&quot;"),
             '\'' => safe.push_str("&apos;"),
-            letter if steers(letter) && letter != '\n' => safe.extend(letter.escape_default()),
+            letter if needs_escape(letter) && letter != '\n' => {
+                safe.extend(letter.escape_default());
+            }
             letter => safe.push(letter),
         }
     }

@@ -16,7 +16,8 @@ use rumormill::wire::message::{Alive, Message, NodeAddr};
 use rumormill::wire::packet::{Checksum, PacketWriter};
 use rumormill::wire::tags::{Advert, CAPABILITY_ENVELOPE, CAPABILITY_LINKS};
 use rumormill::{
-    BootEpoch, Cause, Channel, Config, Datagram, Event, Fact, Incarnation, Instant, Mode, Params,
+    BootEpoch, Cause, Channel, Config, Datagram, Event, EventKind, Incarnation, Instant, Mode,
+    Params,
 };
 use rumormill_sim::chance::{Chance, Part};
 use rumormill_sim::{App, Ctl, Latency, Network, ProcessId, Spawn, World};
@@ -175,7 +176,7 @@ struct BroadcastObserver {
 
 impl App for BroadcastObserver {
     fn on_event(&mut self, ctl: &mut Ctl<'_>, event: Event) {
-        if let Fact::Rumor { hop, .. } = event.fact {
+        if let EventKind::Rumor { hop, .. } = event.fact {
             self.heard_at = Some(ctl.now());
             self.hop = hop.unwrap_or(0);
         }
@@ -354,7 +355,7 @@ fn introduce(world: &mut World<BroadcastObserver>, to: ProcessId, neighbor: Proc
     writer.part(|out| alive.encode(out)).expect("an introduction fits a datagram");
     let len = writer.finish();
     let heard =
-        world.act(to, |ctl, _| ctl.act(|node, now| node.handle_packet(now, at, &packet[..len])));
+        world.call(to, |ctl, _| ctl.call(|node, now| node.handle_packet(now, at, &packet[..len])));
     heard.expect("an introduction makes sense");
 }
 
@@ -363,12 +364,12 @@ fn broadcast(world: &mut World<BroadcastObserver>, origin: usize, within: Durati
     let origin = ProcessId::new(origin);
     for id in world.ids() {
         if world.node(id).is_some() {
-            world.act(id, |_, observer| *observer = BroadcastObserver::default());
+            world.call(id, |_, observer| *observer = BroadcastObserver::default());
         }
     }
     let since = world.now();
     let sent =
-        world.act(origin, |ctl, _| ctl.act(|node, now| node.broadcast(now, CHANNEL, PAYLOAD)));
+        world.call(origin, |ctl, _| ctl.call(|node, now| node.broadcast(now, CHANNEL, PAYLOAD)));
     sent.expect("the payload fits a datagram");
     world.run_for(within);
     let mut cycle = Cycle { reached: 1, ..Cycle::default() };

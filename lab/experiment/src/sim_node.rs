@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use kv_node_shared::{Arrival, CHANNEL, Observer as _, Wall};
 use kv_store::plain::Version;
-use rumormill::{Datagram, Event, Fact, Instant};
+use rumormill::{Datagram, Event, EventKind, Instant};
 use rumormill_sim::{App, Ctl};
 
 use crate::peer::Peer;
@@ -50,7 +50,7 @@ impl SimNode {
         value: Option<Bytes>,
     ) -> Result<Version, WriteError> {
         let peer = &mut self.peer;
-        let version = ctl.act(|node, now| peer.write(wall(now), node, now, key, value))?;
+        let version = ctl.call(|node, now| peer.write(wall(now), node, now, key, value))?;
         self.rumors.extend(peer.created());
         Ok(version)
     }
@@ -66,13 +66,13 @@ impl App for SimNode {
     fn on_event(&mut self, ctl: &mut Ctl<'_>, event: Event) {
         let via = event.fact.via();
         match event.fact {
-            Fact::Rumor { id, channel, hop, payload, .. } => {
+            EventKind::Rumor { id, channel, hop, payload, .. } => {
                 let from = via.expect("somebody passed the rumour on");
                 let arrival = Arrival { id: &id, channel, payload: &payload, from, hop };
                 self.peer.receive(wall(ctl.now()), &arrival);
                 self.rumors.insert(tag(&id));
             }
-            Fact::PeerState { from, channel: CHANNEL, bytes, .. } => {
+            EventKind::PeerState { from, channel: CHANNEL, bytes, .. } => {
                 self.peer.merge_state(wall(ctl.now()), from, &bytes);
             }
             _ => {}
@@ -85,7 +85,7 @@ impl App for SimNode {
 
     fn on_turn(&mut self, ctl: &mut Ctl<'_>) {
         if let Some(state) = self.peer.news() {
-            ctl.act(|node, _| node.set_channel_state(CHANNEL, state));
+            ctl.call(|node, _| node.set_channel_state(CHANNEL, state));
         }
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use kv_config::settings::Settings;
 use kv_node_shared::{Arrival, CHANNEL, Observer as _, Wall, wall, wall_before};
-use rumormill::{ConfigError, Datagram, Event, Fact, Instant, Node, Params};
+use rumormill::{ConfigError, Datagram, Event, EventKind, Instant, Node, Params};
 use rumormill_mio::{App, Ctl, Handle, HandleError, NodeKey, NodeOptions, Runtime, StartError};
 use thiserror::Error;
 
@@ -121,13 +121,13 @@ impl Subject {
                 set_params(ctl, key, Phase::Advertising.params(&self.settings));
                 // The capabilities depend on the neighbours, which were unknown when the node was created. Setting the
                 // meta writes the node's record again, and nobody has seen the first one.
-                let advertised = ctl.act(key, |node, now| node.set_meta(now, &[]));
+                let advertised = ctl.call(key, |node, now| node.set_meta(now, &[]));
                 advertised.expect("an empty meta fits, and the node has not left");
                 set_params(ctl, key, Phase::Silent.params(&self.settings));
                 let joining = Phase::Joining { push_pull_ms, retransmit_mult };
                 set_params(ctl, key, joining.params(&self.settings));
                 let seeds: Vec<SocketAddr> = seed.into_iter().collect();
-                ctl.act(key, |node, now| node.join(now, &seeds));
+                ctl.call(key, |node, now| node.join(now, &seeds));
             }
             NodeCommand::Settle => {
                 set_params(ctl, key, Phase::Running.params(&self.settings));
@@ -150,7 +150,8 @@ impl Subject {
     fn write(&mut self, ctl: &mut Ctl<'_>, key: NodeKey, name: &str, value: String) {
         let (wall, peer) = (wall(), &mut self.peer);
         let value = Some(value.into());
-        let written = ctl.act(key, |node, now| peer.write(wall, node, now, name.as_bytes(), value));
+        let written =
+            ctl.call(key, |node, now| peer.write(wall, node, now, name.as_bytes(), value));
         if let Err(error) = written {
             tracing::error!(%error, "the key was not written");
             ctl.stop();
@@ -193,7 +194,7 @@ impl App for Subject {
     fn on_event(&mut self, ctl: &mut Ctl<'_>, _: NodeKey, event: Event) {
         let via = event.fact.via();
         match event.fact {
-            Fact::Rumor { id, channel, hop, payload, .. } => {
+            EventKind::Rumor { id, channel, hop, payload, .. } => {
                 let from = via.expect("somebody passed the rumour on");
                 // The time of arrival counts, not that of the event's processing.
                 let wall = wall_before(ctl.now().saturating_since(event.at));
@@ -201,7 +202,7 @@ impl App for Subject {
                 self.peer.receive(wall, &arrival);
                 self.note_infection(wall, ctl.now(), tag(&id));
             }
-            Fact::PeerState { from, channel: CHANNEL, bytes, .. } => {
+            EventKind::PeerState { from, channel: CHANNEL, bytes, .. } => {
                 self.peer.merge_state(wall(), from, &bytes);
             }
             _ => {}
@@ -222,7 +223,7 @@ impl App for Subject {
     fn on_turn(&mut self, ctl: &mut Ctl<'_>) {
         let Some(key) = self.key else { return };
         if let Some(state) = self.peer.news() {
-            ctl.act(key, |node, _| node.set_channel_state(CHANNEL, state));
+            ctl.call(key, |node, _| node.set_channel_state(CHANNEL, state));
         }
         self.report_progress(ctl.now(), ctl.node(key));
     }
@@ -235,7 +236,7 @@ impl App for Subject {
 
 fn set_params(ctl: &mut Ctl<'_>, key: NodeKey, params: Result<Params, ConfigError>) {
     match params {
-        Ok(params) => ctl.act(key, |node, now| node.set_params(now, params)),
+        Ok(params) => ctl.call(key, |node, now| node.set_params(now, params)),
         Err(error) => {
             tracing::error!(%error, "the experiment's parameters do not fit together");
             ctl.stop();

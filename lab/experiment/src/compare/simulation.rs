@@ -8,7 +8,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use kv_config::settings::Settings;
-use rumormill::{Config, Event, Fact, Instant, Node, Params};
+use rumormill::{Config, Event, EventKind, Instant, Node, Params};
 use rumormill_sim::{Network, ProcessId, Ratio, Silent, Spawn, Tracer, Watch, World};
 
 use super::error::RunFailure;
@@ -62,7 +62,7 @@ impl Watch for Tap {
     }
 
     fn told(&mut self, at: Instant, _: ProcessId, _: &Node, event: &Event) {
-        if let Fact::Rumor { id, .. } = &event.fact {
+        if let EventKind::Rumor { id, .. } = &event.fact {
             self.log.record_receipt(tag(id), wall(at).0);
         }
     }

@@ -4,8 +4,8 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use rumormill::codec::Malformed;
 use rumormill::{Channel, Config, Event as NodeEvent, Instant, NodeName, Params};
-use rumormill_group::codec::Malformed;
 use rumormill_group::election::{Algorithm, Election, Event, Terms};
 use rumormill_group::votes::Ballot;
 use rumormill_group::{Machine, MachineDriver, Output, Peer};
@@ -76,7 +76,7 @@ impl App for Candidate {
                 CountingElection { election: Election::new(now, own, terms.clone()), sent: 0 }
             })
         });
-        while let Some(event) = ctl.act(|node, now| seat.poll(node, now)) {
+        while let Some(event) = ctl.call(|node, now| seat.poll(node, now)) {
             if let Event::Save(ballot) = event {
                 terms.ballot = Ballot::from_bytes(&ballot).expect("it has just been written");
             }
@@ -250,7 +250,7 @@ impl CandidateCluster {
         self.world.restart(id, self.params.clone(), Candidate { terms, seat: None });
         let others = self.world.ids().filter(|&other| other != id);
         let seeds: Vec<_> = others.map(|other| self.world.addr(other)).collect();
-        self.world.act(id, |ctl, _| ctl.act(|node, now| node.join(now, &seeds)));
+        self.world.call(id, |ctl, _| ctl.call(|node, now| node.join(now, &seeds)));
     }
 
     pub(super) fn into_observation(mut self) -> RunObservation {

@@ -102,8 +102,8 @@ impl<'a> SimulatedNodes<'a> {
         };
         for (id, label) in ids.into_iter().zip(labels) {
             let silent = params(Phase::Silent, &settings[id.index()]);
-            world.act(id, |ctl, app| {
-                ctl.act(|node, now| node.set_params(now, silent));
+            world.call(id, |ctl, app| {
+                ctl.call(|node, now| node.set_params(now, silent));
                 app.peer.adopt(wall(ctl.now()), ctl.node(), &label);
             });
         }
@@ -193,8 +193,8 @@ impl Nodes for SimulatedNodes<'_> {
             seeds.extend((index != ORIGIN).then(|| self.world.addr(ProcessId::new(ORIGIN))));
         }
         let params = params(phase, &self.settings[index]);
-        self.world.act(id, |ctl, _| {
-            ctl.act(|node, now| {
+        self.world.call(id, |ctl, _| {
+            ctl.call(|node, now| {
                 node.set_params(now, params);
                 node.join(now, &seeds);
             });
@@ -209,7 +209,7 @@ impl Nodes for SimulatedNodes<'_> {
     fn settle(&mut self) {
         for id in self.world.ids() {
             let params = params(Phase::Running, &self.settings[id.index()]);
-            self.world.act(id, |ctl, _| ctl.act(|node, now| node.set_params(now, params)));
+            self.world.call(id, |ctl, _| ctl.call(|node, now| node.set_params(now, params)));
         }
     }
 
@@ -222,7 +222,7 @@ impl Nodes for SimulatedNodes<'_> {
             self.limit_bandwidth(bandwidth);
         }
         let (key, value) = (KEY_AND_VALUE.0, self.value.clone());
-        let (written, created) = self.world.act(ProcessId::new(ORIGIN), |ctl, app| {
+        let (written, created) = self.world.call(ProcessId::new(ORIGIN), |ctl, app| {
             (app.write(ctl, key.as_bytes(), Some(value)), app.peer.created())
         });
         written.map_err(|error| RunError::Write(error.to_string()))?;
@@ -265,7 +265,7 @@ impl Nodes for SimulatedNodes<'_> {
         for id in self.world.ids() {
             // A node that is down writes its counters when it restarts.
             if self.world.app(id).is_some() {
-                self.world.act(id, |ctl, app| app.peer.recorder.mark(wall(ctl.now()), ctl.node()));
+                self.world.call(id, |ctl, app| app.peer.recorder.mark(wall(ctl.now()), ctl.node()));
             }
         }
         Ok(())
@@ -279,7 +279,7 @@ impl Nodes for SimulatedNodes<'_> {
     fn end(mut self) -> Result<RunEnd, RunError> {
         for id in self.world.ids() {
             if self.world.app(id).is_some() {
-                self.world.act(id, |ctl, app| app.peer.recorder.end(wall(ctl.now()), ctl.node()));
+                self.world.call(id, |ctl, app| app.peer.recorder.end(wall(ctl.now()), ctl.node()));
             }
         }
         let counts = self.count_faults();

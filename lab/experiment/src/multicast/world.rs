@@ -4,9 +4,9 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use rumormill::codec::{Reader, Write as _};
 use rumormill::{Channel, Config, Event as NodeEvent, Instant, Mode, Params};
 use rumormill_group::MachineDriver;
-use rumormill_group::codec::{Reader, Write as _};
 use rumormill_group::multicast::{Event, Multicast, Order, Settings};
 use rumormill_sim::chance::{Chance, Part};
 use rumormill_sim::{App, Ctl, Latency, Network, ProcessId, Ratio, Spawn, World};
@@ -73,7 +73,7 @@ impl App for GroupMember {
             MachineDriver::new(ctl.node(), CHANNEL, "", Box::new(|_| true), make)
         });
         while let Some(seat) = &mut self.seat
-            && let Some(event) = ctl.act(|node, now| seat.poll(node, now))
+            && let Some(event) = ctl.call(|node, now| seat.poll(node, now))
         {
             self.on_group(now, event);
         }
@@ -164,7 +164,7 @@ impl Group {
             message.put_u64(number);
             message.resize(MESSAGE_LEN, 0);
             let sender = ProcessId::new(sent.len() % senders * (self.members / senders));
-            let is_sent = self.world.act(sender, |ctl, member| {
+            let is_sent = self.world.call(sender, |ctl, member| {
                 let seat = member.seat.as_mut()?;
                 let sent = seat.machine.multicast(ctl.now(), Bytes::from(message));
                 member.on_turn(ctl);

@@ -17,7 +17,7 @@ mod summary;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kv_config::settings::base;
+use kv_config::settings::preset_config;
 use kv_config::terminal::escape;
 use serde::Serialize;
 
@@ -172,7 +172,7 @@ fn plan(figures: &RunFigures, graph: &Graph, header: &Header) -> String {
         None | Some(Delay::None | Delay::File) => "uniform:1".to_owned(),
         Some(delay) => delay.to_string(),
     };
-    let config = base(figures.preset);
+    let config = preset_config(figures.preset);
     let ms = |time: Option<core::time::Duration>| time.unwrap_or_default().as_millis();
     format!(
         "nodes={}&topology={topology}&delay={delay}&loss={}&interval={}&fanout={}&repeats={}&probe={}",

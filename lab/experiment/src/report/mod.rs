@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args as _, Command, FromArgMatches as _};
 use kv_config::output_file::{self, Readers};
-use kv_config::text_file::{self, BadText};
+use kv_config::text_file::{self, TextError};
 use kv_config::{Overrides, Preset};
 use serde::{Deserialize, Serialize};
 
@@ -259,7 +259,7 @@ impl Results {
 fn read_json<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, ReportError> {
     let text = text_file::read(path, RESULTS_LEN_MAX).map_err(|bad| {
         let reason = match bad {
-            BadText::Unreadable(reason) => reason,
+            TextError::Unreadable(reason) => reason,
             bad => io::Error::other(bad),
         };
         ReportError::Unreadable { path: path.to_owned(), reason }

@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
-use kv_config::text_file::{self, BadText};
+use kv_config::text_file::{self, TextError};
 use kv_config::{Mode, Place};
 
 use super::{Event, RumorTag, TraceFormat, thesis_log};
@@ -98,7 +98,7 @@ pub fn read(path: &Path) -> Result<Trace, TraceError> {
         if was_converted(file.fill_buf().map_err(unreadable)?) {
             let text = text_file::read(path, SAVED_LEN_MAX);
             let text = text.map_err(|bad| match bad {
-                BadText::Unreadable(reason) => unreadable(reason),
+                TextError::Unreadable(reason) => unreadable(reason),
                 bad => unreadable(io::Error::other(bad)),
             })?;
             return parse(&stem, text.as_bytes());

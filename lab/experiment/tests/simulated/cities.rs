@@ -68,7 +68,7 @@ fn write_and_wait(world: &mut World<Site>, times: usize) -> Vec<Duration> {
     let mut written = Vec::new();
     for _ in 0..times {
         for node in 0..NODES {
-            let (key, at) = world.act(ProcessId::new(node), |ctl, site| {
+            let (key, at) = world.call(ProcessId::new(node), |ctl, site| {
                 let (now, store) = (ctl.now(), site.kept.replica.store_mut());
                 let key = Bytes::from(format!("{node} at {}", now.as_micros()));
                 store.set(time(now), &key, b"a session", SetOptions::default()).unwrap();

@@ -162,9 +162,9 @@ impl Hosted {
 
     fn introduce(&mut self, index: usize) {
         let seeds = [0, 1].map(|index| self.world.addr(ProcessId::new(index)));
-        self.world.act(ProcessId::new(index), |ctl, app| {
+        self.world.call(ProcessId::new(index), |ctl, app| {
             app.peer.adopt(wall(ctl.now()), ctl.node(), "node");
-            ctl.act(|node, now| node.join(now, &seeds));
+            ctl.call(|node, now| node.join(now, &seeds));
         });
     }
 
@@ -196,7 +196,7 @@ impl Hosted {
             return;
         }
         let value = value.map(|value| Bytes::from(value.to_string()));
-        self.world.act(id, |ctl, app| app.write(ctl, &[key + b'a'], value).unwrap());
+        self.world.call(id, |ctl, app| app.write(ctl, &[key + b'a'], value).unwrap());
     }
 
     /// Whether a replica has a value for a key.
@@ -258,7 +258,7 @@ impl Hosted {
         }
         let seeds = [0, 1].map(|index| self.world.addr(ProcessId::new(index)));
         for id in self.world.ids() {
-            self.world.act(id, |ctl, _| ctl.act(|node, now| node.join(now, &seeds)));
+            self.world.call(id, |ctl, _| ctl.call(|node, now| node.join(now, &seeds)));
         }
     }
 }

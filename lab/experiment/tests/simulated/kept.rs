@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use kv_store::{Limits, Now, Origin, Replica, SetOptions, Store};
 use proptest::collection::vec;
 use proptest::prelude::*;
-use rumormill::{Channel, Config, Delivery, Event, Fact, Instant, NodeName, Params};
+use rumormill::{Channel, Config, Delivery, Event, EventKind, Instant, NodeName, Params};
 use rumormill_sim::{
     App, Clock, Ctl, Latency, Link, Network, ProcessId, Ratio, Spawn, Streams, World,
 };
@@ -49,13 +49,13 @@ impl Kept {
         self.told = written;
         for part in news {
             // Nobody may be there; whoever comes fetches it.
-            let _ = ctl.act(|node, now| node.broadcast(now, CHANNEL, &part));
+            let _ = ctl.call(|node, now| node.broadcast(now, CHANNEL, &part));
         }
         while let Some(letter) = self.replica.poll() {
             let to = NodeName::new(&letter.to).unwrap();
             let is_short = letter.message.len() <= SHORT_MAX && !letter.by_stream;
             let delivery = if is_short { Delivery::BestEffort } else { Delivery::Reliable };
-            let _ = ctl.act(|node, now| node.send(now, &to, CHANNEL, &letter.message, delivery));
+            let _ = ctl.call(|node, now| node.send(now, &to, CHANNEL, &letter.message, delivery));
         }
     }
 }
@@ -69,11 +69,11 @@ impl App for Kept {
     fn on_event(&mut self, ctl: &mut Ctl<'_>, event: Event) {
         let now = time(ctl.now());
         match event.fact {
-            Fact::Rumor { payload, .. }
-            | Fact::Message { payload, delivery: Delivery::BestEffort, .. } => {
+            EventKind::Rumor { payload, .. }
+            | EventKind::Message { payload, delivery: Delivery::BestEffort, .. } => {
                 self.replica.receive(now, &payload).unwrap();
             }
-            Fact::Message { payload, .. } => {
+            EventKind::Message { payload, .. } => {
                 self.replica.receive_by_stream(now, &payload).unwrap();
             }
             _ => self.is_membership_new = true,
@@ -195,7 +195,8 @@ impl Cluster {
 
     fn join(&mut self, index: usize) {
         let seeds = [0, 1].map(|index| self.world.addr(ProcessId::new(index)));
-        self.world.act(ProcessId::new(index), |ctl, _| ctl.act(|node, now| node.join(now, &seeds)));
+        self.world
+            .call(ProcessId::new(index), |ctl, _| ctl.call(|node, now| node.join(now, &seeds)));
     }
 
     fn perform(&mut self, step: &Step) {
@@ -244,7 +245,7 @@ impl Cluster {
     fn write(&mut self, index: usize, write: impl FnOnce(&mut Store, Now)) {
         if self.is_up(index) {
             let id = ProcessId::new(index);
-            self.world.act(id, |ctl, app| write(app.replica.store_mut(), time(ctl.now())));
+            self.world.call(id, |ctl, app| write(app.replica.store_mut(), time(ctl.now())));
         }
     }
 

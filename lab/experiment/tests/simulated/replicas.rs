@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use kv_config::Mode;
-use kv_config::settings::{Settings, base};
+use kv_config::settings::{Settings, preset_config};
 use kv_lab::peer::Peer;
 use kv_lab::sim_node::{SimNode, wall};
 use proptest::collection::vec;
@@ -76,11 +76,11 @@ fn cluster(seed: u64, mode: Mode, size: usize) -> World<SimNode> {
         let links = [(index + 1) % size, (index + size - 1) % size];
         let spawn = Spawn::numbered(index, params(mode, &links));
         let id = world.spawn(spawn, SimNode::new(Peer::new(mode, None)));
-        world.act(id, |ctl, app| app.peer.adopt(wall(ctl.now()), ctl.node(), "node"));
+        world.call(id, |ctl, app| app.peer.adopt(wall(ctl.now()), ctl.node(), "node"));
     }
     let seeds = [world.addr(ProcessId::new(0))];
     for id in world.ids() {
-        world.act(id, |ctl, _| ctl.act(|node, now| node.join(now, &seeds)));
+        world.call(id, |ctl, _| ctl.call(|node, now| node.join(now, &seeds)));
     }
     let met = world.run_until(30 * SECOND, |world| {
         world.ids().all(|id| world.node(id).is_some_and(|node| node.live_members() == size))
@@ -98,12 +98,12 @@ fn params(mode: Mode, links: &[usize]) -> Params {
 }
 
 fn plain() -> Params {
-    Params::try_from(base(kv_config::Preset::Lan)).unwrap()
+    Params::try_from(preset_config(kv_config::Preset::Lan)).unwrap()
 }
 
 fn write(world: &mut World<SimNode>, deed: &ScheduledWrite) {
     let value = deed.value.map(|value| Bytes::from(value.to_string()));
-    world.act(ProcessId::new(deed.node), |ctl, app| {
+    world.call(ProcessId::new(deed.node), |ctl, app| {
         app.write(ctl, &[deed.key + b'a'], value).unwrap();
     });
     // Two writes of one millisecond are concurrent, and either may win.

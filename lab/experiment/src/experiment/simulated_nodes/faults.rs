@@ -80,7 +80,7 @@ impl SimulatedNodes<'_> {
     fn crash(&mut self, id: ProcessId, back_at: Option<Instant>) {
         if back_at.is_some() {
             // The counters restart at zero, so write them down before the crash.
-            self.world.act(id, |ctl, app| app.peer.recorder.end(wall(ctl.now()), ctl.node()));
+            self.world.call(id, |ctl, app| app.peer.recorder.end(wall(ctl.now()), ctl.node()));
         }
         let Some(app) = self.world.crash(id) else { return };
         self.dead.insert(id, app);
@@ -99,9 +99,9 @@ impl SimulatedNodes<'_> {
         let app = SimNode::new(Peer::new(self.plan.file.run.mode, trace));
         let seed = self.world.addr(ProcessId::new(ORIGIN));
         self.world.restart(id, params(Phase::Running, &self.settings[id.index()]), app);
-        self.world.act(id, |ctl, app| {
+        self.world.call(id, |ctl, app| {
             app.peer.adopt_again(wall(ctl.now()), ctl.node());
-            ctl.act(|node, now| node.join(now, &[seed]));
+            ctl.call(|node, now| node.join(now, &[seed]));
         });
         // A restarted node is not expected to receive earlier messages.
         self.receipts.had.resize(self.world.size(), 0);

@@ -41,7 +41,7 @@ use std::io::Read as _;
 use std::path::Path;
 
 use kv_config::terminal::escape;
-use kv_config::text_file::{self, BadText};
+use kv_config::text_file::{self, TextError};
 use unicode_normalization::{IsNormalized, UnicodeNormalization as _, is_nfc_quick};
 
 use super::{DEGREE_MAX, Graph, GraphName, NODES_MAX, Topology};
@@ -150,10 +150,10 @@ fn composed(text: &str) -> Cow<'_, str> {
     }
 }
 
-fn no_text(path: &Path, error: BadText) -> EdgeListProblem {
+fn no_text(path: &Path, error: TextError) -> EdgeListProblem {
     match error {
-        BadText::Unreadable(error) => EdgeListProblem::Unreadable(error),
-        BadText::TooLarge { max } => {
+        TextError::Unreadable(error) => EdgeListProblem::Unreadable(error),
+        TextError::TooLarge { max } => {
             // Special files do not report a length, and were read up to the limit.
             let len = path.metadata().map_or(0, |metadata| metadata.len());
             EdgeListProblem::TooLarge { len: len.max(max + 1) }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use kv_config::terminal::escape;
-use kv_config::text_file::BadText;
+use kv_config::text_file::TextError;
 
 use super::{FILE_LEN_MAX, LINKS_MAX, NAME_LEN_MAX};
 use crate::topology::{DEGREE_MAX, NODES_MAX};
@@ -30,7 +30,7 @@ pub enum EdgeListProblem {
     Unreadable(io::Error),
     /// The file is not text.
     #[error(transparent)]
-    NoText(BadText),
+    NoText(TextError),
     /// The file is compressed or a workbook.
     #[error("is {form}: unpack it, or save its table as CSV")]
     Packed {
