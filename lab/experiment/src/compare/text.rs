@@ -403,8 +403,8 @@ impl Estimate {
 
     /// Returns the number of decimals that the uncertainty justifies.
     fn decimals(self) -> usize {
-        let is_whole = (self.mean - self.mean.round()).abs() < ROUNDING;
-        usize::from(if self.ci95 < ROUNDING { !is_whole } else { self.ci95 < 2.0 })
+        let is_integer = (self.mean - self.mean.round()).abs() < ROUNDING;
+        usize::from(if self.ci95 < ROUNDING { !is_integer } else { self.ci95 < 2.0 })
     }
 }
 

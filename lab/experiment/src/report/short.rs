@@ -13,9 +13,9 @@ pub(crate) fn short(figure: f64) -> String {
         unit += 1;
     }
     let sign = if figure < 0.0 { "-" } else { "" };
-    let is_whole = unit == 0 && (rest - rest.round()).abs() < 1e-9;
+    let is_integer = unit == 0 && (rest - rest.round()).abs() < 1e-9;
     let digits = match rest {
-        _ if is_whole => 0,
+        _ if is_integer => 0,
         ..9.995 => 2,
         ..99.95 => 1,
         _ => 0,

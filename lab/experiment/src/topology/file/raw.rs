@@ -129,11 +129,11 @@ impl<'a> Raw<'a> {
         if !self.ids.iter().any(|id| without_decimals(id).len() < id.len()) {
             return;
         }
-        let is_whole = |id: &Cow<'_, str>| {
+        let is_integer = |id: &Cow<'_, str>| {
             let digits = without_decimals(id);
             !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())
         };
-        if !self.ids.iter().all(is_whole) {
+        if !self.ids.iter().all(is_integer) {
             return;
         }
         let mut example = None;

@@ -106,7 +106,7 @@ fn heads<'a>(mut rows: impl Iterator<Item = Row<'a>>) -> Option<IndexSet<Cow<'a,
 }
 
 /// Returns whether a field could be a node in a list of numbers.
-fn is_whole(field: &str) -> bool {
+fn is_integer(field: &str) -> bool {
     !field.is_empty() && field.bytes().all(|byte| byte.is_ascii_digit())
 }
 
@@ -116,12 +116,13 @@ fn is_whole(field: &str) -> bool {
 fn may_be_neighbors<'a, Rows: Iterator<Item = Row<'a>>>(rows: impl Fn() -> Rows) -> bool {
     let lengths: BTreeSet<usize> = rows().map(|row| row.fields.len()).collect();
     if lengths.len() > 1 {
-        return rows().all(|row| row.fields.iter().all(|field| is_whole(without_decimals(field))));
+        return rows()
+            .all(|row| row.fields.iter().all(|field| is_integer(without_decimals(field))));
     }
     let mut heads = BTreeSet::new();
-    let are_whole =
-        rows().all(|row| row.fields.len() > 2 && row.fields.iter().all(|field| is_whole(field)));
-    are_whole
+    let are_integers =
+        rows().all(|row| row.fields.len() > 2 && row.fields.iter().all(|field| is_integer(field)));
+    are_integers
         && (rows().any(|row| row.fields.len() > 3)
             || rows()
                 .all(|mut row| heads.len() <= NODES_MAX && heads.insert(row.fields.swap_remove(0))))
@@ -134,7 +135,7 @@ fn uneven<'a, Rows: Iterator<Item = Row<'a>>>(rows: impl Fn() -> Rows) -> Option
     let (&shortest, &longest) = (lengths.first()?, lengths.last()?);
     if shortest == longest
         || longest < 3
-        || !rows().all(|row| row.fields.iter().all(|field| is_whole(field)))
+        || !rows().all(|row| row.fields.iter().all(|field| is_integer(field)))
     {
         return None;
     }
@@ -177,10 +178,10 @@ pub(super) fn tagged<'a>(mut rows: impl Iterator<Item = Row<'a>>) -> Option<usiz
     let is_tagged = |row: &Row<'_>| {
         row.fields.len() > 2
             && row.fields[0] == *tag
-            && row.fields[1..3].iter().all(|field| is_whole(field))
+            && row.fields[1..3].iter().all(|field| is_integer(field))
     };
     let mut others = rows.peekable();
-    let is_it = !is_whole(tag) && is_tagged(&first) && others.peek().is_some();
+    let is_it = !is_integer(tag) && is_tagged(&first) && others.peek().is_some();
     (is_it && others.all(|row| is_tagged(&row))).then_some(first.fields.len())
 }
 
