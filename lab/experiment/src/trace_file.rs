@@ -37,13 +37,13 @@ mod tests {
 
     #[test]
     fn writes_are_appended_and_a_new_file_is_empty() {
-        let path = std::env::temp_dir().join(format!("rumormill-trace-{}", std::process::id()));
+        let temp_dir = tempfile::tempdir().unwrap();
+        let path = temp_dir.path().join("trace");
         for text in ["once", "again"] {
             let mut file = TraceFile::create(path.clone()).unwrap();
             file.write_all(text.as_bytes()).unwrap();
             file.write_all(b", and more").unwrap();
             assert_eq!(std::fs::read_to_string(&path).unwrap(), format!("{text}, and more"));
         }
-        std::fs::remove_file(&path).unwrap();
     }
 }

@@ -38,7 +38,6 @@ use protocol::{
     AgentMessage, CHILDREN_MAX, COORDINATOR_SILENT_MAX, CoordinatorMessage, LINE_LEN_MAX, PROTOCOL,
     VERSION,
 };
-use temp_dir::TempDir;
 use traces::TraceUpload;
 
 /// Interval between checks that the coordinator is still active.
@@ -85,7 +84,8 @@ pub fn run() -> Result<(), AgentError> {
     let system =
         |what| move |error: io::Error| AgentError::System { what, reason: error.to_string() };
     let program = std::env::current_exe().map_err(system("tell where this program is"))?;
-    let temp_dir = TempDir::new().map_err(|(path, source)| AgentError::Folder { path, source })?;
+    let temp_dir =
+        temp_dir::create().map_err(|(path, source)| AgentError::Folder { path, source })?;
     let outbox = Outbox::open(io::stdout()).map_err(system("start a thread"))?;
     outbox.send(&AgentMessage::Hello { version: VERSION.to_owned(), protocol: PROTOCOL })?;
     let (event_sender, events) = channel();
@@ -177,7 +177,7 @@ struct Agent {
     generation: u64,
     /// Node numbers of the children by index.
     numbers: BTreeMap<usize, u32>,
-    temp_dir: TempDir,
+    temp_dir: tempfile::TempDir,
     outbox: Outbox,
     activity: ActivityTimer,
     event_sender: Sender<AgentEvent>,
@@ -233,7 +233,7 @@ impl Agent {
                     self.generation,
                     self.event_sender.clone(),
                 );
-                self.temp_dir.clear();
+                temp_dir::clear(self.temp_dir.path());
                 self.outbox.send(&AgentMessage::Dismissed)
             }
         }

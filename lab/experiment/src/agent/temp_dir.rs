@@ -4,55 +4,28 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Temporary folder accessible to this user only. Removed with all its contents when dropped.
-#[derive(Debug)]
-pub(crate) struct TempDir(PathBuf);
+use tempfile::TempDir;
 
-impl TempDir {
-    /// Creates a folder that did not exist before, so that no other user can have put files into it.
-    ///
-    /// # Errors
-    ///
-    /// Path of the folder, and the error of the operating system.
-    pub(crate) fn new() -> Result<Self, (PathBuf, io::Error)> {
-        let parent = std::env::temp_dir();
-        let random = rumormill_mio::entropy::<8>().map_err(|error| (parent.clone(), error))?;
-        let path = parent.join(format!("kv-demo-{:016x}", u64::from_be_bytes(random)));
-        match create(&path) {
-            Ok(()) => Ok(Self(path)),
-            Err(error) => Err((path, error)),
-        }
-    }
-
-    pub(crate) fn path(&self) -> &Path {
-        &self.0
-    }
-
-    /// Removes the files in the folder.
-    pub(crate) fn clear(&self) {
-        let Ok(entries) = fs::read_dir(&self.0) else { return };
-        for entry in entries.flatten() {
-            // Errors are ignored: a remaining file is overwritten by the next run, or removed with the folder.
-            let _ = fs::remove_file(entry.path());
-        }
-    }
-}
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
-    }
-}
-
-fn create(path: &Path) -> io::Result<()> {
-    #[cfg_attr(not(unix), expect(unused_mut, reason = "only Unix sets a mode"))]
-    let mut builder = fs::DirBuilder::new();
+/// Creates a new temporary folder that only this user can access, so that no other user can put files into it.
+///
+/// # Errors
+///
+/// Returns the path of the parent folder, and the error of the operating system.
+pub(crate) fn create() -> Result<TempDir, (PathBuf, io::Error)> {
+    let mut builder = tempfile::Builder::new();
+    builder.prefix("kv-demo-");
     #[cfg(unix)]
-    {
-        use std::os::unix::fs::DirBuilderExt as _;
-        builder.mode(0o700);
+    builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
+    builder.tempdir().map_err(|error| (tempfile::env::temp_dir(), error))
+}
+
+/// Removes the files in a folder.
+pub(crate) fn clear(dir: &Path) {
+    let Ok(entries) = fs::read_dir(dir) else { return };
+    for entry in entries.flatten() {
+        // Errors are ignored: a remaining file is overwritten by the next run, or removed with the folder.
+        let _ = fs::remove_file(entry.path());
     }
-    builder.create(path)
 }
 
 #[cfg(test)]
@@ -60,11 +33,18 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg(unix)]
+    fn other_users_cannot_access_the_folder() {
+        use std::os::unix::fs::MetadataExt as _;
+        assert_eq!(create().unwrap().path().metadata().unwrap().mode() & 0o777, 0o700);
+    }
+
+    #[test]
     fn the_folder_is_cleared_and_removed_with_its_files() {
-        let temp_dir = TempDir::new().unwrap();
+        let temp_dir = create().unwrap();
         let file = temp_dir.path().join("Node1.log");
         fs::write(&file, "text").unwrap();
-        temp_dir.clear();
+        clear(temp_dir.path());
         assert!(!file.exists() && temp_dir.path().exists());
         fs::write(&file, "text").unwrap();
         let path = temp_dir.path().to_owned();

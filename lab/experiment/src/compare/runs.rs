@@ -12,7 +12,7 @@ use super::result::{Comparison, FORMAT_VERSION, Omission};
 use super::row::Row;
 use super::script;
 use super::simulation::Simulation;
-use crate::agent::temp_dir::TempDir;
+use crate::agent::temp_dir;
 use crate::experiment::{ProcessHosts, is_interrupted};
 use crate::metrics::Runtime;
 
@@ -95,7 +95,7 @@ impl Testbed {
         let log = match self.setup.runtime {
             Runtime::Sim => script::run(Simulation::start(&spec)?, &spec, progress)?,
             Runtime::Udp => {
-                let dir = TempDir::new()
+                let dir = temp_dir::create()
                     .map_err(|(path, source)| RunFailure::TempDir { path, source })?;
                 let mut hosts = ProcessHosts::Here(program.to_owned());
                 script::run(ProcessNodes::start(&spec, &mut hosts, dir.path())?, &spec, progress)?

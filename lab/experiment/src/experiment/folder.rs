@@ -344,8 +344,8 @@ mod tests {
 
     #[test]
     fn created_folders_are_removed_unless_they_have_contents() {
-        let above = std::env::temp_dir().join(format!("rumormill-fresh-{}", std::process::id()));
-        fs::create_dir(&above).unwrap();
+        let temp_dir = tempfile::tempdir().unwrap();
+        let above = temp_dir.path();
         let out = above.join("out/1");
         let created = CreatedFolders::create(&out).unwrap();
         fs::create_dir(out.join("graphs")).unwrap();
@@ -358,6 +358,5 @@ mod tests {
         fs::create_dir(out.join("graphs")).unwrap();
         created.remove();
         assert!(out.join("runs/ring-2-classic-0").exists() && out.join("graphs").exists());
-        fs::remove_dir_all(&above).unwrap();
     }
 }

@@ -51,7 +51,7 @@ pub use run::{Keep, Start};
 pub use agent_pool::AgentPool as Crew;
 pub use cluster::ProcessHosts as Site;
 
-use crate::agent::temp_dir::TempDir;
+use crate::agent::temp_dir;
 use crate::report::{Flood, Results, Setup};
 use crate::topology::{self, Graph, RoundTrips};
 use batch::{Batch, progress_bar};
@@ -214,8 +214,8 @@ pub fn calibrate(
 }
 
 /// Temporary folder for the error files of processes that write nothing else.
-fn temporary() -> Result<TempDir, FileError> {
-    TempDir::new().map_err(|(path, error)| FileError::at(path)(error))
+fn temporary() -> Result<tempfile::TempDir, FileError> {
+    temp_dir::create().map_err(|(path, error)| FileError::at(path)(error))
 }
 
 fn calibrate_all(

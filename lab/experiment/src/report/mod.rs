@@ -313,11 +313,11 @@ pub(crate) mod tests {
 
     #[test]
     fn results_read_back_as_they_were_written() {
-        let path = temporary("round-trip.json");
+        let temp_dir = tempfile::tempdir().unwrap();
+        let path = temp_dir.path().join("round-trip.json");
         let results = results();
         write_file(&path, &results.to_json()).unwrap();
         let read = Results::read(&path).unwrap();
-        fs::remove_file(&path).unwrap();
         assert_eq!(read, results);
     }
 
@@ -361,36 +361,36 @@ pub(crate) mod tests {
 
     #[test]
     fn writing_replaces_the_file_atomically_without_temporary_files() {
-        let folder = temporary("atomic");
+        let temp_dir = tempfile::tempdir().unwrap();
+        let folder = temp_dir.path().join("atomic");
         fs::create_dir_all(&folder).unwrap();
         let path = folder.join("results.csv");
         write_file(&path, "old, and longer than the new one").unwrap();
         write_file(&path, "new").unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), "new");
         assert_eq!(fs::read_dir(&folder).unwrap().count(), 1);
-        fs::remove_dir_all(&folder).unwrap();
     }
 
     #[test]
     fn a_failed_write_leaves_the_old_file_and_nothing_else() {
         // A folder cannot be replaced by a file, so the rename fails after all bytes were written.
-        let folder = temporary("occupied");
+        let temp_dir = tempfile::tempdir().unwrap();
+        let folder = temp_dir.path().join("occupied");
         let occupied = folder.join("results.json");
         fs::create_dir_all(&occupied).unwrap();
         let error = write_file(&occupied, "new").unwrap_err().to_string();
         assert_eq!(fs::read_dir(&folder).unwrap().count(), 1);
-        fs::remove_dir_all(&folder).unwrap();
         assert!(error.starts_with(&format!("{}: cannot be written (", occupied.display())));
         assert_eq!(error.lines().count(), 1);
     }
 
     #[test]
     fn errors_for_missing_and_invalid_files_are_one_line() {
-        let path = temporary("other.json");
+        let temp_dir = tempfile::tempdir().unwrap();
+        let path = temp_dir.path().join("other.json");
         let missing = Results::read(&path).unwrap_err().to_string();
         fs::write(&path, "{\"runs\": 3}").unwrap();
         let other = Results::read(&path).unwrap_err().to_string();
-        fs::remove_file(&path).unwrap();
         assert!(missing.contains(": cannot be read ("), "{missing}");
         assert!(other.contains(": not the results of an experiment (invalid type"), "{other}");
         assert_eq!((missing.lines().count(), other.lines().count()), (1, 1));
@@ -471,9 +471,5 @@ pub(crate) mod tests {
             receipts_ms,
             error: None,
         }
-    }
-
-    fn temporary(name: &str) -> PathBuf {
-        std::env::temp_dir().join(format!("rumormill-report-{}-{name}", std::process::id()))
     }
 }

@@ -470,7 +470,8 @@ mod tests {
 
     #[test]
     fn logs_of_the_original_give_the_results_of_its_scripts() {
-        let dir = std::env::temp_dir().join(format!("rumormill-original-{}", std::process::id()));
+        let temp_dir = tempfile::tempdir().unwrap();
+        let dir = temp_dir.path().to_owned();
         let logs = dir.join("mgossip/logs");
         fs::create_dir_all(&logs).unwrap();
         let at = |ms: u64| 1_700_000_000_000_000_000 + ms * 1_000_000;
@@ -497,7 +498,6 @@ mod tests {
             table.contains("mgossip/logs") && table.contains("3 of 4") && table.contains("250.0"),
             "{table}"
         );
-        assert!(read(&std::env::temp_dir().join("nowhere"), None).unwrap().is_empty());
-        fs::remove_dir_all(&dir).unwrap();
+        assert!(read(&dir.join("nowhere"), None).unwrap().is_empty());
     }
 }

@@ -368,7 +368,8 @@ mod tests {
             text.encode_utf16().flat_map(bytes).collect()
         };
         let marked = format!("\u{feff}{text}");
-        let path = std::env::temp_dir().join(format!("rumormill-saved-{}.log", std::process::id()));
+        let temp_dir = tempfile::tempdir().unwrap();
+        let path = temp_dir.path().join("graz.log");
         for saved in [
             marked.clone().into_bytes(),
             utf16(&marked, u16::to_le_bytes),
@@ -382,7 +383,6 @@ mod tests {
             std::fs::write(&path, &saved).unwrap();
             assert_eq!(read(&path).unwrap(), trace, "{}", saved.escape_ascii());
         }
-        std::fs::remove_file(&path).unwrap();
     }
 
     #[test]
@@ -457,7 +457,8 @@ mod tests {
 
     #[test]
     fn a_file_is_named_in_its_errors_and_names_its_node() {
-        let path = std::env::temp_dir().join(format!("rumormill-trace-{}.log", std::process::id()));
+        let temp_dir = tempfile::tempdir().unwrap();
+        let path = temp_dir.path().join("graz.log");
         std::fs::write(&path, "I create a message called 5\n").unwrap();
         let error = read(&path).unwrap_err().to_string();
         std::fs::write(&path, "hello\n").unwrap();
@@ -467,7 +468,7 @@ mod tests {
             error.starts_with(&format!("{}:1: incomplete log line", path.display())),
             "{error}"
         );
-        assert_eq!(trace.node, format!("rumormill-trace-{}", std::process::id()));
+        assert_eq!(trace.node, "graz");
         let error = read(&path).unwrap_err().to_string();
         assert!(error.starts_with(&format!("{}: cannot be read (", path.display())), "{error}");
     }

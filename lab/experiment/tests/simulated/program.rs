@@ -1,14 +1,10 @@
 //! Figures that pass through the traces and files of the program.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use kv_lab::compare::Comparison;
-
-fn folder(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-{}", std::process::id()))
-}
 
 /// Runs the program with `dir` as its last argument, and returns its output with single blanks between the words.
 fn run(words: &str, dir: &Path) -> String {
@@ -23,7 +19,8 @@ fn run(words: &str, dir: &Path) -> String {
 
 #[test]
 fn the_suite_counts_the_copies_between_quarters_and_opens_runs_without_them() {
-    let dir = folder("suite");
+    let temp_dir = tempfile::tempdir().unwrap();
+    let dir = temp_dir.path().join("suite");
     let text = run(
         "experiment --suite thesis --topology ring --dim 4 --repeat 3 --piggyback off \
          --modes classic,thesis-matching --out",
@@ -37,13 +34,13 @@ fn the_suite_counts_the_copies_between_quarters_and_opens_runs_without_them() {
         fs::remove_file(entry.unwrap().path().join("quarter-copies.json")).unwrap();
     }
     assert!(!run("report", &dir).contains("quarters"));
-    fs::remove_dir_all(dir).unwrap();
 }
 
 #[test]
 fn a_suite_of_release_0_1_7_is_reported_with_its_copies_between_quarters() {
     let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/suite-0.1.7");
-    let dir = folder("released-suite");
+    let temp_dir = tempfile::tempdir().unwrap();
+    let dir = temp_dir.path().join("released-suite");
     // The report writes into the directory, so it gets a copy.
     for run_dir in ["runs/ring-4-classic-0", "runs/ring-4-thesis-matching-0"] {
         fs::create_dir_all(dir.join(run_dir)).unwrap();
@@ -57,18 +54,17 @@ fn a_suite_of_release_0_1_7_is_reported_with_its_copies_between_quarters() {
     for copies in [r#""copies":253.0"#, r#""copies":79.0"#] {
         assert!(results.contains(copies), "{results}");
     }
-    fs::remove_dir_all(dir).unwrap();
 }
 
 #[test]
 fn processes_count_the_pieces_and_acks_of_relays() {
-    let dir = folder("relays");
+    let temp_dir = tempfile::tempdir().unwrap();
+    let dir = temp_dir.path().join("relays");
     let json = run(
         "compare --nodes 2 --rows relays --repeat 2 --broadcasts 1 --interval 10ms --payload 5000 \
          --format json --out",
         &dir,
     );
-    fs::remove_dir_all(dir).unwrap();
     let relays = serde_json::from_str::<Comparison>(&json).unwrap().rows.remove(0);
     assert!(relays.bytes.mean > 5_000.0, "{relays:?}");
     assert!(relays.totals.unwrap().crossings.mean > relays.crossings.mean, "{relays:?}");

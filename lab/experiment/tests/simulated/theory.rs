@@ -3,7 +3,7 @@
 //!
 //! The larger dimensions take minutes, so they are run by hand. docs/validation.md has the commands and the results.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use kv_config::{Mode, Overrides, Phase, Preset};
@@ -41,14 +41,14 @@ const TOPOLOGIES: [Topology; 3] = [Topology::Hypercube, Topology::Ring, Topology
 fn gossip_by_ticks_takes_the_time_and_copies_of_theory() {
     let dimensions = if crate::is_whole() { EXPECTED.len() } else { 2 };
     for &(dim, times, loads) in &EXPECTED[..dimensions] {
-        let cube = run("ticks-cube", Topology::Hypercube, dim, &Mode::ALL, REPEATS);
+        let cube = run(Topology::Hypercube, dim, &Mode::ALL, REPEATS);
         let seconds = |runs: &Results, mode| {
             figures(runs, mode, |run| run.convergence_ms.map(|ms| ms / 1_000.0))
         };
         close(dim, "classic", &seconds(&cube, Mode::Classic), times[0]);
         close(dim, "cube", &seconds(&cube, Mode::ThesisMatching), times[1]);
         for (topology, expected) in [(Topology::Ring, times[2]), (Topology::Bus, times[3])] {
-            let runs = run("ticks-line", topology, dim, &[Mode::ThesisMatching], REPEATS);
+            let runs = run(topology, dim, &[Mode::ThesisMatching], REPEATS);
             close(dim, topology.name(), &seconds(&runs, Mode::ThesisMatching), expected);
         }
         let copies = |mode| {
@@ -67,7 +67,7 @@ fn immediate_forwarding_takes_the_minimum_time_of_the_graph() {
     let dimensions = if crate::is_whole() { LIMITS.len() } else { 4 };
     for &(dim, limits) in &LIMITS[..dimensions] {
         for (topology, limit) in TOPOLOGIES.into_iter().zip(limits) {
-            let results = run("at-once", topology, dim, &[Mode::Matching], 2);
+            let results = run(topology, dim, &[Mode::Matching], 2);
             for run in &results.runs {
                 assert_eq!(run.convergence_ms, Some(limit), "{topology} {dim}");
                 assert_eq!(run.receipts_ms.len() + 1, run.nodes as usize, "{topology} {dim}");
@@ -96,9 +96,8 @@ fn figures(
     results.runs.iter().filter(|run| run.mode == mode).filter_map(figure).collect()
 }
 
-fn run(name: &str, topology: Topology, dim: u32, modes: &[Mode], repeats: u32) -> Results {
-    let folder = format!("rumormill-theory-{}-{name}-{topology}-{dim}", std::process::id());
-    let out = Folder(std::env::temp_dir().join(folder));
+fn run(topology: Topology, dim: u32, modes: &[Mode], repeats: u32) -> Results {
+    let temp_dir = tempfile::tempdir().unwrap();
     // Floor and repair are faster than a long list alone.
     let overrides = Overrides {
         piggyback: Some(false),
@@ -126,17 +125,8 @@ fn run(name: &str, topology: Topology, dim: u32, modes: &[Mode], repeats: u32) -
         place: Place::World(WorldPlan { seed: 1, delay: Delay::Thesis, loss_ppm: 0 }),
         keep: Keep::Figures,
         go_on: Continue::Never,
-        out: out.0.clone(),
+        out: temp_dir.path().join("out"),
         hosts: None,
     };
     run_all(Path::new("no process is started"), &options).unwrap()
-}
-
-/// A folder that goes with its owner.
-struct Folder(PathBuf);
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
 }

@@ -170,7 +170,8 @@ fn the_error_for_a_missing_file_is_one_line() {
 
 #[test]
 fn written_graphs_can_be_read() {
-    let path = std::env::temp_dir().join(format!("rumormill-links-{}.txt", std::process::id()));
+    let temp_dir = tempfile::tempdir().unwrap();
+    let path = temp_dir.path().join("links.txt");
     for (topology, nodes) in [(Topology::RandomRegular(5), 20), (Topology::Hypercube, 16)] {
         let graph = Graph::of(topology, nodes, 3).unwrap();
         std::fs::write(&path, to_edge_list(&graph)).unwrap();
@@ -179,7 +180,6 @@ fn written_graphs_can_be_read() {
         assert_eq!(read.topology().name(), "file");
         assert_eq!(read.called(topology).topology(), topology);
     }
-    std::fs::remove_file(&path).unwrap();
 }
 
 #[test]
