@@ -10,6 +10,10 @@ use kv_config::text_file::TextError;
 use super::{FILE_LEN_MAX, LINKS_MAX, NAME_LEN_MAX};
 use crate::topology::{DEGREE_MAX, NODES_MAX};
 
+/// The end of each error that a file in an unknown format can cause.
+pub(super) const FORMATS: &str = "the supported formats are lists of links or neighbours, CSV, Markdown and latency tables, \
+    GraphML, GML, DOT, Pajek, METIS, Matrix Market and node configurations";
+
 /// Error of a file without a valid graph, with file and line.
 #[derive(Debug, thiserror::Error)]
 #[error("{}{}: {problem}", escape(&path.display().to_string()), line.map(|line| format!(":{line}")).unwrap_or_default())]
@@ -26,13 +30,13 @@ pub struct EdgeListError {
 #[derive(Debug, thiserror::Error)]
 pub enum EdgeListProblem {
     /// The file could not be read.
-    #[error("cannot be read ({0}): name a file with a link per line")]
+    #[error("cannot be read ({0}): check the path; {FORMATS}")]
     Unreadable(io::Error),
     /// The file is not text.
-    #[error(transparent)]
+    #[error("{0}; {FORMATS}")]
     NoText(TextError),
     /// The file is compressed or a workbook.
-    #[error("is {form}: unpack it, or save its table as CSV")]
+    #[error("is {form}: unpack it, or save its table as CSV; {FORMATS}")]
     Packed {
         /// Description of the format.
         form: &'static str,
@@ -44,10 +48,7 @@ pub enum EdgeListProblem {
         len: u64,
     },
     /// The format is not supported.
-    #[error(
-        "is {form}, which is not supported: save it as GraphML, GML, DOT, Pajek, Matrix Market or CSV, or write \
-         a link per line"
-    )]
+    #[error("is {form}, which is not supported: convert it; {FORMATS}")]
     NotRead {
         /// Name of the format.
         form: &'static str,
@@ -63,7 +64,7 @@ pub enum EdgeListProblem {
     /// The separator of fields is ambiguous.
     #[error(
         "its lines can be read in several ways: write one link per line, and names with blanks or commas \
-         in quotes"
+         in quotes; {FORMATS}"
     )]
     Unclear,
     /// The table contains nodes instead of links.
@@ -80,7 +81,7 @@ pub enum EdgeListProblem {
     OpenQuote,
     /// A line of a list does not name two nodes.
     #[error(
-        "not two names but {found}: write two nodes per line, and names with blanks or commas in quotes"
+        "not two names but {found}: write two nodes per line, and names with blanks or commas in quotes; {FORMATS}"
     )]
     NoPair {
         /// Number of names found.
@@ -127,7 +128,7 @@ pub enum EdgeListProblem {
     },
     /// All links are loops.
     #[error(
-        "`{}` is linked to itself, and there is no other link:  write two nodes per line",
+        "`{}` is linked to itself, and there is no other link: write two nodes per line",
         escape(name)
     )]
     Loop {
@@ -150,7 +151,7 @@ pub enum EdgeListProblem {
         name: String,
     },
     /// The file does not contain a link.
-    #[error("contains no link: write two nodes per line, separated by blanks")]
+    #[error("contains no link: write two nodes per line, separated by blanks; {FORMATS}")]
     Empty,
     /// The network is not connected.
     #[error(

@@ -31,12 +31,21 @@ use top::FirstRow;
 
 pub(super) fn read(text: &str) -> Result<Raw<'_>, Found> {
     let sheet = Sheet::new(text).map_err(|problem| (None, problem))?;
+    let sheet = sheet.with_aligning_tabs().unwrap_or(sheet);
     read_sheet(text, sheet).or_else(|error| {
+        if let (Some(line), EdgeListProblem::NoPair { .. }) = error && sheet.has_double_tab(line) {
+            let reason = "two tabs in a row leave a cell empty: fill the cell, or put only one tab between the fields";
+            return Err((Some(line), malformed(reason)));
+        }
         // A comma separates fields wherever that makes sense, so commas in names are only the second guess.
         let mut raw = read_sheet(text, sheet.with_commas_in_names().ok_or(error)?)?;
         raw.remarks.push("commas were taken for parts of the names".to_owned());
         Ok(raw)
     })
+}
+
+fn malformed(reason: &str) -> EdgeListProblem {
+    EdgeListProblem::Malformed { form: "list of links", reason: reason.to_owned() }
 }
 
 /// Returns whether a header names the two ends of links, as `Source` and `Target` do.
@@ -113,6 +122,11 @@ fn without_header(sheet: Sheet<'_>) -> Result<Raw<'_>, Found> {
         Some(raw) => (raw, Shape::Links(Certainty::Known)),
         None => {
             let shape = Shape::of(sheet, start);
+            if top::has_lone_counts(sheet, start, shape) {
+                let reason = "this number seems to count nodes or links: put a `#` before each line that is not a \
+                              link, or write lists of neighbours as `1: 2 3`";
+                return Err((Some(line_of(start)), malformed(reason)));
+            }
             if matches!(shape, Shape::Links(_))
                 && let Some(found) = shape::tagged(sheet.rows().skip(start))
             {

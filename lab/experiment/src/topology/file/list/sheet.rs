@@ -36,6 +36,12 @@ pub(super) struct Row<'a> {
     pub(super) is_open: bool,
 }
 
+impl Row<'_> {
+    fn has_empty_field(&self) -> bool {
+        self.fields.iter().any(|field| field.is_empty())
+    }
+}
+
 /// Separator of fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Style {
@@ -101,6 +107,32 @@ impl<'a> Sheet<'a> {
         let is_link = |row: Row<'_>| matches!(&row.fields[..], [a, b, number] if is_name(a) && is_name(b) && number.parse::<f64>().is_ok());
         let sheet = Self { style: Style::Blanks, ..self };
         (self.style == Style::Mark(',') && sheet.rows().all(is_link)).then_some(sheet)
+    }
+
+    /// Reads tabs as blanks if they only align the rows below a header such as `from   to   weight`.
+    ///
+    /// Two tabs in a row usually enclose an empty cell. So this returns `None` unless the header has no tabs, and every
+    /// row has exactly one value for each of its columns.
+    pub(super) fn with_aligning_tabs(self) -> Option<Self> {
+        if self.style != Style::Mark('\t') || self.rows().next()?.fields.len() > 1 {
+            return None;
+        }
+        let aligned = Self { style: Style::Blanks, ..self };
+        let header = aligned.rows().next()?.fields;
+        let is_full = |(cells, words): (Row<'a>, Row<'a>)| {
+            words.fields.len() == header.len()
+                && cells.fields.iter().filter(|cell| !cell.is_empty()).eq(&words.fields)
+        };
+        let is_aligned = super::names_ends(&header)
+            && self.rows().any(|row| row.has_empty_field())
+            && self.rows().zip(aligned.rows()).skip(1).all(is_full);
+        is_aligned.then_some(aligned)
+    }
+
+    /// Returns whether the line with this number has an empty cell between two tabs.
+    pub(super) fn has_double_tab(self, line: usize) -> bool {
+        self.style == Style::Mark('\t')
+            && self.rows().any(|row| row.line == line && row.has_empty_field())
     }
 
     /// Returns whether each line contains a node with all its neighbours.

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use super::columns::{self, Columns};
 use super::counted::RowNumbering;
+use super::shape::{Certainty, Shape};
 use super::sheet::{Row, Sheet};
 use crate::topology::NODES_MAX;
 use crate::topology::file::delay::{self, Attribute};
@@ -127,6 +128,43 @@ pub(super) fn counts_longer<'a>(mut rows: impl Iterator<Item = Row<'a>>) -> bool
         is_longer && nodes.len() <= told_nodes.min(NODES_MAX) && links <= told_links
     });
     are_longer && links > 0 && links == told_links
+}
+
+/// Returns whether the rows from `start` on, which seem to have this `shape`, begin with counts on lines of their own.
+///
+/// Such counts give the lines different lengths, so links with weights look like a list of neighbours, and each weight
+/// would become a node. A true list of neighbours can begin with single numbers too, if other lines have the links of
+/// those nodes. But it has only one line for each node, and the numbers do not count what follows.
+pub(super) fn has_lone_counts(sheet: Sheet<'_>, start: usize, shape: Shape) -> bool {
+    let rows = || sheet.rows().skip(start);
+    let lone_number = |row: Row<'_>| match &row.fields[..] {
+        [field] => field.parse::<usize>().ok(),
+        _ => None,
+    };
+    let counts: Vec<usize> = rows().take(TITLES_MAX).map_while(lone_number).collect();
+    if counts.is_empty() || sheet.has_heads() {
+        return false;
+    }
+    let below = || rows().skip(counts.len());
+    let width = below().next().map_or(0, |row| row.fields.len());
+    if width < 2 {
+        return false;
+    }
+    let Shape::Neighbors(certainty) = shape else { return true };
+    let links = || below().take_while(|row| row.fields.len() == width);
+    let nodes: BTreeSet<_> = links().flat_map(|row| row.fields.into_iter().take(2)).collect();
+    let (nodes, links) = (nodes.len(), links().count());
+    let is_exact = counts == [nodes, links] || counts == [links, nodes];
+    let mut heads = BTreeSet::new();
+    if rows().any(|mut row| !heads.insert(row.fields.swap_remove(0))) {
+        return is_exact || !matches!(Shape::of(sheet, start + counts.len()), Shape::Neighbors(_));
+    }
+    let is_unlinked =
+        |(at, row): (usize, Row<'_>)| is_apart(sheet, at, row.fields.iter().map(AsRef::as_ref));
+    is_exact
+        && links == below().count()
+        && (certainty == Certainty::Guessed
+            || (start..).zip(rows()).take(counts.len()).any(is_unlinked))
 }
 
 /// Meaning of a first row with two fields that may not be a link.

@@ -156,7 +156,7 @@ fn unsupported_formats_are_named() {
         ("nodedef>name VARCHAR\n", "GDF"),
     ] {
         let expected =
-            format!("links.txt: is {form}, which is not supported: save it as GraphML, GML, DOT");
+            format!("links.txt: is {form}, which is not supported: convert it; the supported");
         assert!(refusal(text).starts_with(&expected), "{}", refusal(text));
     }
 }

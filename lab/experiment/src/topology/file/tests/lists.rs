@@ -228,7 +228,7 @@ fn names_may_have_commas_if_blanks_separate_them_from_a_delay() {
     let text = "Elm,+N1 Oak,+N2 2\nOak,+N2 Ash,+S1 7.5\nOak,+N2 Elm,+N1 2\n";
     assert_eq!(names(text), ["Elm,+N1", "Oak,+N2", "Ash,+S1"]);
     assert!(told(text).ends_with("3 nodes, 2 links; commas were taken for parts of the names"));
-    assert!(refusal(&text.replace("7.5", "far")).ends_with("with blanks or commas in quotes"));
+    assert!(refusal(&text.replace("7.5", "far")).contains("with blanks or commas in quotes"));
 }
 
 #[test]
@@ -303,7 +303,6 @@ fn numbers_in_lines_of_different_lengths_are_neighbours() {
     }
     assert_eq!(told("1 2 5\n1 3 5\n2 3 7\n"), "links.txt: 3 nodes, 3 links");
     assert_eq!(links("1 2 0.5\n2 3\n"), ["1-2 500µs", "2-3"]);
-    assert!(refusal("3\n1 2 10\n2 3 5\n").starts_with("links.txt:1: not two names but 1"));
 }
 
 #[test]
@@ -374,5 +373,54 @@ fn ambiguous_files_are_refused() {
     let matrices = ["0 1 0 1\n1 0 1 0\n0 1 0 1\n1 0 1 0\n", ";a;b;c\na;0;1;1\nb;1;0;1\nc;1;1;0\n"];
     for text in matrices {
         assert!(refusal(text).contains("is a matrix of links, which is not supported"), "{text}");
+    }
+}
+
+#[test]
+fn counts_on_lines_of_their_own_are_refused_with_a_hint_that_works() {
+    let ring = "1 2 10\n2 3 20\n3 4 15\n4 1 30\n";
+    for (counts, list, end) in [
+        ("4\n4\n", ring, ""),
+        ("4\n", ring, ""),
+        ("4\n9\n", ring, ""),
+        ("1\n4 4\n", ring, ""),
+        ("4\n4\n", ring, "0\n"),
+        ("4\n3\n", "1 2\n2 3\n3 4\n", ""),
+        ("3\n4\n", "0 1 10\n1 2 20\n2 3 4\n", ""),
+        ("4\n3\n", "0 1 2\n1 2 3\n2 3 1\n", ""),
+    ] {
+        let error = refusal(&format!("{counts}{list}{end}"));
+        assert!(
+            error.starts_with("links.txt:1: ") && error.contains("put a `#` before"),
+            "{error}"
+        );
+        let mended = format!("#{}\n{list}#{end}", counts.trim().replace('\n', "\n#"));
+        assert_eq!((names(&mended).len(), links(&mended).len()), (4, list.lines().count()));
+    }
+}
+
+#[test]
+fn a_list_of_neighbours_may_begin_with_single_nodes() {
+    for text in [
+        "3\n2\n0 1 2\n1 2 3\n",
+        "3\n4\n1 2 3\n2 4 5\n",
+        "5\n1 2 3\n1 4\n2 5\n",
+        "4:\n2:\n1: 2 3\n3: 4 5\n",
+    ] {
+        assert_eq!(links(text).len(), 4, "{text}");
+    }
+}
+
+#[test]
+fn tabs_may_align_full_rows_but_never_hide_an_empty_cell() {
+    let aligned = "from   to   weight\n\t1 \t\t 2\t 10\n\t2 \t 3\t 20\n";
+    assert_eq!(links(aligned), ["1-2 10ms", "2-3 20ms"]);
+    assert_eq!(links("from\tto\tdelay\tid\na\tb\t\t1\nb\tc\t5\t2\n"), ["a-b", "b-c 5ms"]);
+    for text in ["from to weight\na\tb\t5\nb\t\t7\n", "from to weight\na\tb\t5\nNew York\t\t7\n"] {
+        assert!(
+            refusal(text).contains(":3: no valid list of links: two tabs"),
+            "{}",
+            refusal(text)
+        );
     }
 }

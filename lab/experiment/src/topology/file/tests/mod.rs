@@ -131,7 +131,7 @@ fn every_mistake_names_its_line_and_its_fix() {
         ),
         (
             "\n2 2\n",
-            "links.txt: `2` is linked to itself, and there is no other link:  write two nodes per line",
+            "links.txt: `2` is linked to itself, and there is no other link: write two nodes per line",
         ),
         (
             "1 2\n3 4\n",
@@ -145,7 +145,7 @@ fn every_mistake_names_its_line_and_its_fix() {
         ),
     ];
     for (text, expected) in cases {
-        assert_eq!(refusal(text), expected);
+        assert_eq!(refusal(text).trim_end_matches(&format!("; {}", problem::FORMATS)), expected);
     }
     assert_eq!(graph(&format!("a {}", &long[1..])).nodes(), 2);
     assert_eq!(graph(&hub[..hub.rfind("hub").unwrap()]).nodes(), DEGREE_MAX + 1);
@@ -207,5 +207,15 @@ fn limiting_links_keeps_the_network_connected() {
             read.remarks,
             [format!("{} links were dropped: a node may have at most {links_max}", 80 - links_max)]
         );
+    }
+}
+
+#[test]
+fn the_error_for_an_unknown_format_names_the_supported_ones() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for bytes in [&b""[..], b"{}", b"link a b\nlink b c\n", b"\x89PNG\r\n", b"1,2 2,3 3,1\n"] {
+        std::fs::write(&file, bytes).unwrap();
+        let error = Graph::read(file.path()).unwrap_err().to_string();
+        assert!(error.ends_with(problem::FORMATS), "{error}");
     }
 }
