@@ -11,7 +11,7 @@ use kv_config::terminal::tell;
 
 use super::experiment::next_free_dir;
 use super::network::FileArgs;
-use super::report::{PAGE_NAME, Page, finish_comparison};
+use super::report::{Detail, PAGE_NAME, Page, finish_comparison};
 use super::study::Progress;
 use super::values::{OutputFormat, RunBudget, SMALL_NETWORK_MAX};
 use crate::compare::{
@@ -193,9 +193,15 @@ impl CompareArgs {
         let written = write_file(&file, &json)
             .and_then(|()| write_file(&file.with_extension("svg"), &picture));
         let page = Page { file: out.join(PAGE_NAME), then: self.open.into() };
-        let presented = finish_comparison(comparison, self.format, &page);
+        let detail = match self.format {
+            OutputFormat::Table if io::stdout().is_terminal() => Detail::Brief,
+            _ => Detail::Full,
+        };
+        let presented = finish_comparison(comparison, self.format, detail, &page);
         written?;
-        tell(format!("all figures, with the load of each link, are in {}", file.display()));
+        if detail == Detail::Full {
+            tell(format!("all figures, with the load of each link, are in {}", file.display()));
+        }
         presented
     }
 }

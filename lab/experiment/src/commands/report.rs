@@ -42,7 +42,12 @@ impl ReportArgs {
         if !self.dir.join("runs").exists() {
             let comparison = self.dir.join(FILE_NAME);
             if comparison.exists() {
-                return finish_comparison(&Comparison::read(&comparison)?, self.format, &page);
+                return finish_comparison(
+                    &Comparison::read(&comparison)?,
+                    self.format,
+                    Detail::Full,
+                    &page,
+                );
             }
             let logs = original::read_messages(&self.dir, self.window.map(Into::into))?;
             if !logs.is_empty() {
@@ -103,15 +108,26 @@ pub(super) fn finish(results: &Results, format: OutputFormat, dir: &Path, page: 
     Ok(())
 }
 
+/// The amount of text around the table of a comparison.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Detail {
+    /// The main verdicts, which fit on one screen.
+    Brief,
+    /// The legend and every pair of rows.
+    Full,
+}
+
 /// Prints a comparison and writes its page. Each is attempted even if the other fails.
 pub(super) fn finish_comparison(
     comparison: &Comparison,
     format: OutputFormat,
+    detail: Detail,
     page: &Page,
 ) -> Outcome {
     let written = write_file(&page.file, &crate::page::comparison::render(comparison));
     let text = match format {
         OutputFormat::Json => serde_json::to_string(comparison)? + "\n",
+        OutputFormat::Table if detail == Detail::Brief => comparison.to_brief_text(table::width()),
         OutputFormat::Table => comparison.to_text(table::width()),
     };
     io::stdout().lock().write_all(text.as_bytes())?;

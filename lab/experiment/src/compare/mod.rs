@@ -14,7 +14,9 @@
 //! | `simulation`, `wires` | nodes and links in virtual time |
 //! | `log`, `figures` | what a run did; link loads, means and differences |
 //! | `result`, `stored`, `text` | the result, its file and its words |
+//! | `brief` | the result on one screen |
 
+mod brief;
 mod error;
 mod figures;
 mod log;

@@ -44,6 +44,19 @@ fn assert_within(percent: f64, value: f64, expected: f64, what: &str) {
     );
 }
 
+/// Checks that the brief text has the table and these phrases, and leaves two of 24 lines for the path and the prompt.
+#[track_caller]
+fn check_brief_text(comparison: &Comparison, phrases: &[&str]) {
+    let text = comparison.to_brief_text(80);
+    assert!(text.lines().count() <= 22, "{text}");
+    assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
+    assert!(text.contains(comparison.sheet().to_text(80).trim_end()), "{text}");
+    assert!(text.matches(" vs ").count() <= 4, "{text}");
+    for phrase in phrases {
+        assert!(text.replace('\n', " ").contains(phrase), "{phrase}\n{text}");
+    }
+}
+
 /// Checks the crossings of 16 nodes against closed forms. `distance` is the mean distance of two different nodes.
 fn check_crossings(topology: Topology, distance: f64) {
     const NODES: f64 = 16.0;
@@ -129,6 +142,15 @@ fn on_a_hypercube_each_effect_gains_what_it_should() {
         "flood",
     );
     assert_within(0.0, comparison.figures(Row::Pruned).unwrap().busiest_link.mean, 1.0, "tree");
+    check_brief_text(
+        &comparison,
+        &[
+            "Neighbours vs random members, at ticks: ",
+            "At once vs at ticks, to neighbours: 87 % less time, equal crossings.",
+            "88 % fewer crossings. Relays vs neighbours with pruning: ",
+            "113 % more crossings. So few runs",
+        ],
+    );
     let text = comparison.to_text(80);
     assert!(text.contains("saves 113 link crossings (88 %, from 128 to 15)"), "{text}");
     assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
@@ -161,6 +183,10 @@ fn a_dead_node_on_a_bus_stops_matching_but_neither_random_gossip_nor_repair() {
     let gain = gain(&comparison, Row::MembersAtOnce, Row::NeighboursAtOnce);
     assert_eq!(gain.reached_percent.verdict, Verdict::Loss);
     assert_eq!([gain.time_ms.verdict, gain.crossings.verdict], [Verdict::NotComparable; 2]);
+    check_brief_text(
+        &comparison,
+        &["Node8 down", "Repair vs pruning alone: 100 % reached instead of 4"],
+    );
     assert!(!comparison.sentence(&gain).contains("saves"));
 }
 
@@ -179,6 +205,7 @@ fn a_rare_miss_is_a_remark_and_is_never_rounded_to_all_nodes() {
     assert!(rare.contains(" kB\n") && !rare.contains("reaches"), "{rare}");
     assert!(rare.contains("\"random members, at once\" reached 99.9 %."), "{rare}");
     assert!(rare.contains("So few runs can miss a rare event"), "{rare}");
+    check_brief_text(&comparison, &["Some broadcasts missed a node."]);
     let steady = text(&mut comparison, [99.98; 3]);
     assert!(steady.contains("reaches 100 % of the nodes instead of 99.9 %;"), "{steady}");
     let many = text(&mut comparison, [90.0; 3]);
@@ -265,6 +292,7 @@ fn a_missing_row_of_relays_has_a_reason() {
     narrow.setup.link_bits_per_second = Some(8_000);
     let comparison = run(narrow);
     assert_eq!(comparison.rows.len(), 1);
+    check_brief_text(&comparison, &["8 kbit/s", "Relays lose here"]);
     assert!(comparison.legend().contains("Relays lose here"));
 }
 

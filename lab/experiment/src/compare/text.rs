@@ -19,7 +19,7 @@ use crate::summary::estimate::{Difference, Estimate, REACH_TOLERANCE, ROUNDING, 
 const MACHINE_FACTOR_MAX: f64 = 1.25;
 
 /// Number of runs below which the legend warns that the intervals may be too narrow.
-const TRUSTED_RUNS_MIN: u32 = 30;
+pub(super) const TRUSTED_RUNS_MIN: u32 = 30;
 
 /// The column of a table in which some row missed many nodes.
 const REACHED: Field<RowFigures> =
@@ -51,16 +51,9 @@ impl Comparison {
     /// Returns a paragraph that describes the network, the nodes and the runs.
     #[must_use]
     pub fn conditions(&self) -> String {
-        let Setup { runtime, seed, repeats, broadcasts, interval_ms, payload_bytes, .. } =
-            self.setup;
-        let (nodes, topology) = (self.network.nodes.len(), self.network.topology);
-        let kind = match runtime {
-            Runtime::Udp => "processes",
-            Runtime::Sim => "nodes in virtual time",
-        };
-        let capacity =
-            self.setup.link_bits_per_second.map(|bits| format!(" and {}", bit_rate(bits)));
-        let name = |node: usize| self.network.nodes.get(node).map_or("?", String::as_str);
+        let Setup { seed, repeats, broadcasts, interval_ms, payload_bytes, .. } = self.setup;
+        let (nodes, topology) = (self.describe_nodes(), self.network.topology);
+        let name = |node| self.node_name(node);
         let failure = match self.setup.failure {
             None => String::new(),
             Some(Failure::Node(node)) => {
@@ -73,15 +66,34 @@ impl Comparison {
             ),
         };
         format!(
-            "{nodes} {kind} on the physical network {topology}, which has {} of {}{}.{failure} Each row is the \
+            "{nodes} on the physical network {topology}, which has {} of {}.{failure} Each row is the \
              mean of {repeats} runs of {} with a value of {payload_bytes} bytes, from varied origins (seed {seed}). \
              Ticks come every {interval_ms} ms.{}",
             counted(self.network.links.len(), "link"),
-            self.link_delays(),
-            capacity.unwrap_or_default(),
+            self.describe_links(),
             counted(broadcasts as usize, "broadcast"),
             self.fanout_remark().unwrap_or_default(),
         )
+    }
+
+    /// Returns the number and the kind of the nodes, such as `16 processes`.
+    pub(super) fn describe_nodes(&self) -> String {
+        let kind = match self.setup.runtime {
+            Runtime::Udp => "processes",
+            Runtime::Sim => "nodes in virtual time",
+        };
+        format!("{} {kind}", self.network.nodes.len())
+    }
+
+    /// Returns the delay and any capacity of the links, such as `10 ms and 1 Mbit/s`.
+    pub(super) fn describe_links(&self) -> String {
+        let capacity =
+            self.setup.link_bits_per_second.map(|bits| format!(" and {}", bit_rate(bits)));
+        self.link_delays() + &capacity.unwrap_or_default()
+    }
+
+    pub(super) fn node_name(&self, node: usize) -> &str {
+        self.network.nodes.get(node).map_or("?", String::as_str)
     }
 
     /// Returns the number of links of each node, which is that node's fanout in every row.
@@ -130,7 +142,7 @@ impl Comparison {
     }
 
     /// Names the rows that missed a few nodes, unless the table has a column for that.
-    fn miss_remark(&self) -> Option<String> {
+    pub(super) fn miss_remark(&self) -> Option<String> {
         let rows = self.rows.iter().filter(|it| it.reached_percent.mean <= 100.0 - ROUNDING);
         let describe = |figures: &RowFigures| {
             let share = percent(figures.reached_percent.mean);
@@ -208,7 +220,7 @@ impl Comparison {
     /// Returns a remark if the machine, and not the network, caused much of the time of processes.
     ///
     /// In an intact network a flood along the links takes no longer than the longest path, so the rest is the machine's.
-    fn machine_remark(&self) -> Option<String> {
+    pub(super) fn machine_remark(&self) -> Option<String> {
         let is_intact = self.setup.runtime == Runtime::Udp && self.setup.failure.is_none();
         let flood_ms = self.figures(Row::NeighboursAtOnce).filter(|_| is_intact)?.time_ms.mean;
         let path_ms = self.network.longest_path_ms;
@@ -338,7 +350,7 @@ fn reach_clause(reach: &Difference) -> String {
 }
 
 /// Formats a percentage, rounded down so that 100 % means all.
-fn percent(value: f64) -> String {
+pub(super) fn percent(value: f64) -> String {
     format!("{} %", ((value + ROUNDING) * 10.0).floor() / 10.0)
 }
 

@@ -1,0 +1,113 @@
+//! The result of a comparison on one screen: the table, and the verdict on one pair of rows for each effect.
+
+use kv_config::table::HEIGHT;
+
+use super::text::{TRUSTED_RUNS_MIN, percent};
+use super::{Comparison, Difference, Effect, Failure, Gain, Verdict};
+use crate::prose::wrap;
+use crate::summary::estimate::ROUNDING;
+
+/// Maximum number of verdicts below the table.
+const VERDICTS_MAX: usize = 4;
+/// Number of lines that a standard terminal has above the page's path and the next prompt.
+const LINES_MAX: usize = HEIGHT - 2;
+
+impl Comparison {
+    /// Returns the table and the main verdicts for a terminal of this many columns.
+    pub(crate) fn to_brief_text(&self, width: usize) -> String {
+        let verdicts = self.main_gains().into_iter().map(verdict);
+        let parts = [
+            wrap(&self.caption(), width),
+            format!("{}\n", self.sheet().to_text(width).trim_end()),
+            verdicts.chain(self.caveats()).map(|text| wrap(&text, width)).collect(),
+        ];
+        let spaced = parts.join("\n");
+        if spaced.lines().count() <= LINES_MAX { spaced } else { parts.concat() }
+    }
+
+    fn caption(&self) -> String {
+        let name = |node| self.node_name(node);
+        let failure = match self.setup.failure {
+            None => String::new(),
+            Some(Failure::Node(node)) => format!(", {} down", name(node)),
+            Some(Failure::Link(a, b)) => format!(", link {} – {} down", name(a), name(b)),
+        };
+        format!(
+            "{} ({}, links of {}{failure}). Means per broadcast over {} runs, with 95 % confidence intervals:",
+            self.describe_nodes(),
+            self.network.topology,
+            self.describe_links(),
+            self.setup.repeats
+        )
+    }
+
+    /// Selects one pair for each effect, whatever its result. If all rows were measured, the pairs lead step by step
+    /// from classic gossip to relays.
+    fn main_gains(&self) -> Vec<&Gain> {
+        let effects = self.gains.chunk_by(|a, b| a.effect == b.effect);
+        let mut gains: Vec<&Gain> = effects
+            .filter_map(|pairs| match pairs[0].effect {
+                Effect::Matching => pairs.first(),
+                _ => pairs.last(),
+            })
+            .collect();
+        // Repair is the fifth effect, and after a failure it matters more than the timing.
+        if gains.len() > VERDICTS_MAX {
+            gains.retain(|gain| gain.effect != Effect::AtOnce);
+        }
+        gains
+    }
+
+    /// Returns the legend's warnings in short, because the table would mislead without them.
+    fn caveats(&self) -> Option<String> {
+        let caveats = [
+            (self.setup.repeats < TRUSTED_RUNS_MIN).then_some("So few runs can miss rare events."),
+            self.miss_remark().and(Some("Some broadcasts missed a node.")),
+            self.machine_remark().and(Some("The times include this machine's own delays.")),
+            self.omission_remark(),
+        ];
+        let caveats: Vec<&str> = caveats.into_iter().flatten().collect();
+        (!caveats.is_empty()).then(|| caveats.join(" "))
+    }
+}
+
+/// States the verdict on one pair of rows, usually within 80 columns.
+fn verdict(gain: &Gain) -> String {
+    let pair = match gain.effect {
+        Effect::Matching => format!("Neighbours vs {}", gain.before),
+        Effect::AtOnce => format!("At once vs at ticks, to {}", gain.after.targets()),
+        Effect::Pruning => "Pruning vs no pruning".to_owned(),
+        Effect::Repair => "Repair vs pruning alone".to_owned(),
+        Effect::Relays => format!("Relays vs {}", gain.rival()),
+    };
+    if gain.time_ms.verdict == Verdict::NotComparable {
+        let Difference { before, after, .. } = gain.reached_percent;
+        return format!(
+            "{pair}: {} reached instead of {}.",
+            percent(after.mean),
+            percent(before.mean)
+        );
+    }
+    format!(
+        "{pair}: {}, {}.",
+        change(&gain.time_ms, "less", "time"),
+        change(&gain.crossings, "fewer", "crossings")
+    )
+}
+
+/// Describes the change of a figure, using the word `less` for a saving.
+fn change(difference: &Difference, less: &str, figure: &str) -> String {
+    let direction = match difference.verdict {
+        Verdict::Gain => less,
+        Verdict::Loss => "more",
+        Verdict::Equal => return format!("equal {figure}"),
+        Verdict::NotShown | Verdict::NotComparable => {
+            return format!("no clear change in {figure}");
+        }
+    };
+    // No percentage describes a change from zero.
+    match difference.before.mean > ROUNDING {
+        true => format!("{} % {direction} {figure}", difference.percent()),
+        false => format!("{direction} {figure}"),
+    }
+}
