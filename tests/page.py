@@ -410,6 +410,9 @@ def drive_comparison(path):
             classic, matching, *_ = (figure.rect for figure in browser.find_elements(By.CSS_SELECTOR, "figure svg"))
             assert abs(classic["width"] - matching["width"]) < 1 and classic["width"] > 300, (classic, matching)
             assert (classic["y"] == matching["y"]) == side_by_side, (classic, matching)
+            for grid in browser.find_elements(By.CLASS_NAME, "cards"):
+                tops = [card.rect["y"] for card in grid.find_elements(By.XPATH, "*")]
+                assert not side_by_side or len(set(tops[-2:])) <= 1, f"a card stands alone in its row: {tops}"
             too_wide = browser.execute_script("""
                 const boxes = document.querySelectorAll("html, .panel, p, li, td, th, .bar span");
                 return [...boxes].filter((box) => box.scrollWidth > box.clientWidth + 1).map((box) => box.outerHTML.slice(0, 200));""")

@@ -143,8 +143,16 @@ const fn describe(effect: Effect) -> (&'static str, &'static str) {
     }
 }
 
-/// Sums up one figure over the pairs of rows of an effect, with one clause for each verdict that occurs.
+/// Sums up one figure over the pairs of rows of an effect.
 fn answer(figure: &str, unit: &str, gains: &[Gain], difference: fn(&Gain) -> Difference) -> String {
+    // Relays are compared with unrelated routes, so a range over their pairs would mean nothing.
+    let pairs_per_line = if gains[0].effect == Effect::Relays { 1 } else { gains.len() };
+    let line = |gains| format!("<p>{figure}: {}.</p>\n", clauses(unit, gains, difference));
+    gains.chunks(pairs_per_line).map(line).collect()
+}
+
+/// Describes one figure of related pairs, with one clause for each verdict that occurs.
+fn clauses(unit: &str, gains: &[Gain], difference: fn(&Gain) -> Difference) -> String {
     use Verdict::{Equal, Loss, NotComparable, NotShown};
     let mut clauses = Vec::new();
     for verdict in [Verdict::Gain, Loss, NotShown, Equal, NotComparable] {
@@ -167,7 +175,7 @@ fn answer(figure: &str, unit: &str, gains: &[Gain], difference: fn(&Gain) -> Dif
         };
         clauses.push(words + &condition(&pairs, gains));
     }
-    format!("<p>{figure}: {}.</p>\n", clauses.join("; "))
+    clauses.join("; ")
 }
 
 /// Names the condition under which `pairs`, which are some of the `all` pairs of an effect, were measured.

@@ -32,7 +32,8 @@ pub fn render(comparison: &Comparison) -> String {
         table = document::table(&comparison.sheet()),
         legend = escaped(&comparison.legend()),
     );
-    document::render("What does gossip gain by matching the network?", network::STYLE, &body)
+    let style = [network::STYLE, include_str!("cards.css")].concat();
+    document::render("What does gossip gain by matching the network?", &style, &body)
 }
 
 #[cfg(test)]

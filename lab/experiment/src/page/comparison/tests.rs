@@ -151,6 +151,19 @@ fn the_short_answers_keep_gains_losses_and_overlaps_apart() {
         mixed.gains[0].time_ms = difference(after, Verdict::Loss);
         assert!(render(&mixed).contains(&format!(">{percent}&nbsp;% more")), "{percent}");
     }
+
+    // No range joins the two routes with which relays are compared.
+    let relays = |(before, time_ms)| Gain {
+        effect: Effect::Relays,
+        ..gain(before, Row::Relays, difference(time_ms, Verdict::Gain), 50.0)
+    };
+    mixed.gains = [(Row::MembersTicks, 11.0), (Row::Pruned, 90.0)].map(relays).to_vec();
+    for line in [
+        ">89&nbsp;% less</b> (by 89 ± 5 ms) against random members at ticks.",
+        ">10&nbsp;% less</b> (by 10 ± 5 ms) against neighbours with pruning.",
+    ] {
+        assert!(render(&mixed).contains(line), "{line}");
+    }
 }
 
 #[test]
