@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
-use kv_config::text_file::{self, BadText};
+use kv_config::text_file::{self, TextError};
 use kv_config::{Mode, Place};
 
 use super::{Event, RumorTag, TraceFormat, thesis_log};
@@ -98,7 +98,7 @@ pub fn read(path: &Path) -> Result<Trace, TraceError> {
         if was_converted(file.fill_buf().map_err(unreadable)?) {
             let text = text_file::read(path, SAVED_LEN_MAX);
             let text = text.map_err(|bad| match bad {
-                BadText::Unreadable(reason) => unreadable(reason),
+                TextError::Unreadable(reason) => unreadable(reason),
                 bad => unreadable(io::Error::other(bad)),
             })?;
             return parse(&stem, text.as_bytes());
@@ -368,7 +368,8 @@ mod tests {
             text.encode_utf16().flat_map(bytes).collect()
         };
         let marked = format!("\u{feff}{text}");
-        let path = std::env::temp_dir().join(format!("rumormill-saved-{}.log", std::process::id()));
+        let temp_dir = tempfile::tempdir().unwrap();
+        let path = temp_dir.path().join("graz.log");
         for saved in [
             marked.clone().into_bytes(),
             utf16(&marked, u16::to_le_bytes),
@@ -382,7 +383,6 @@ mod tests {
             std::fs::write(&path, &saved).unwrap();
             assert_eq!(read(&path).unwrap(), trace, "{}", saved.escape_ascii());
         }
-        std::fs::remove_file(&path).unwrap();
     }
 
     #[test]
@@ -457,7 +457,8 @@ mod tests {
 
     #[test]
     fn a_file_is_named_in_its_errors_and_names_its_node() {
-        let path = std::env::temp_dir().join(format!("rumormill-trace-{}.log", std::process::id()));
+        let temp_dir = tempfile::tempdir().unwrap();
+        let path = temp_dir.path().join("graz.log");
         std::fs::write(&path, "I create a message called 5\n").unwrap();
         let error = read(&path).unwrap_err().to_string();
         std::fs::write(&path, "hello\n").unwrap();
@@ -467,7 +468,7 @@ mod tests {
             error.starts_with(&format!("{}:1: incomplete log line", path.display())),
             "{error}"
         );
-        assert_eq!(trace.node, format!("rumormill-trace-{}", std::process::id()));
+        assert_eq!(trace.node, "graz");
         let error = read(&path).unwrap_err().to_string();
         assert!(error.starts_with(&format!("{}: cannot be read (", path.display())), "{error}");
     }
