@@ -405,7 +405,6 @@ fn now() -> std::time::Instant {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
     use std::sync::atomic::AtomicBool;
     use std::sync::mpsc;
 

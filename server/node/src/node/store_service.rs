@@ -341,7 +341,7 @@ impl StoreService {
                 self.absences.on_failed(now, name);
             }
             EventKind::Joined { name, .. } | EventKind::Left { name, .. } => {
-                self.absences.end(name)
+                self.absences.end(name);
             }
             _ => {}
         }
