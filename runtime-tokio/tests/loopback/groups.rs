@@ -54,11 +54,11 @@ async fn a_majority_elects_one_leader_and_another_when_it_leaves() {
     let (next, later) = wait_for_leader(&elections).await;
     assert!(next != leader && later > epoch, "{next} leads in {later} after {leader} in {epoch}");
     // A restarted member finds its vote.
-    let vote = std::fs::read(votes.0.join(&next)).unwrap();
+    let vote = std::fs::read(votes.0.path().join(&next)).unwrap();
     assert!(rumormill_group::votes::Ballot::from_bytes(&vote).unwrap().epoch >= later);
-    std::fs::write(votes.0.join("ada"), "no vote").unwrap();
-    let broken =
-        clusters[(first + 1) % 3].elect("x", ElectionMethod::majority_of(3, votes.0.join("ada")));
+    std::fs::write(votes.0.path().join("ada"), "no vote").unwrap();
+    let broken = clusters[(first + 1) % 3]
+        .elect("x", ElectionMethod::majority_of(3, votes.0.path().join("ada")));
     assert!(broken.unwrap_err().to_string().contains("ada"));
 }
 
