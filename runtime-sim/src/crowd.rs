@@ -248,7 +248,7 @@ fn start(seed: u64, nodes: usize) -> World<Receiver> {
     let process = |index| (Spawn::numbered(index, params.clone()), Receiver::default());
     for id in world.spawn_sharing((0..nodes).map(process)) {
         let seed = world.addr(ProcessId::new(0));
-        world.act(id, |ctl, _| ctl.act(|node, now| node.join(now, &[seed])));
+        world.call(id, |ctl, _| ctl.call(|node, now| node.join(now, &[seed])));
     }
     world
 }
@@ -291,8 +291,8 @@ fn broadcast(
         let turn = usize::try_from(number * STRIDE % nodes).unwrap_or_default();
         let mut payload = [7; PAYLOAD_LEN];
         payload[..8].copy_from_slice(&number.to_be_bytes());
-        let sent = world.act(ProcessId::new(turn), |ctl, _| {
-            ctl.act(|node, now| node.broadcast(now, CHANNEL, &payload))
+        let sent = world.call(ProcessId::new(turn), |ctl, _| {
+            ctl.call(|node, now| node.broadcast(now, CHANNEL, &payload))
         });
         sent.expect("the payload fits a datagram");
         // Computed from the start, so that rounding errors do not add up.

@@ -305,7 +305,7 @@ fn a_crash_loses_what_was_not_saved() {
         tell(&mut world, A, text, Delivery::BestEffort);
         world.run_for(MS);
     }
-    world.act(id(B), |_, inbox| inbox.saved = 1);
+    world.call(id(B), |_, inbox| inbox.saved = 1);
     assert_eq!(world.watch().running, 2);
     let left = world.crash(id(B)).unwrap();
     assert_eq!((left.messages.len(), world.watch().running), (1, 1));
@@ -321,7 +321,7 @@ fn a_process_can_come_back_under_its_name_at_another_address() {
     }
     let seed = world.addr(id(A));
     let join = |world: &mut World<Inbox>, process| {
-        world.act(id(process), |ctl, _| ctl.act(|node, now| node.join(now, &[seed])));
+        world.call(id(process), |ctl, _| ctl.call(|node, now| node.join(now, &[seed])));
     };
     join(&mut world, 1);
     join(&mut world, 2);
@@ -371,7 +371,7 @@ fn a_process_whose_address_went_to_its_seed_finds_it_there() {
     let (old, new) = (world.addr(id(B)), SocketAddr::from(([10, 9, 9, 9], 7_946)));
     world.renumber(id(B), new);
     world.renumber(id(A), old);
-    world.act(id(B), |ctl, _| ctl.act(|node, now| node.join(now, &[old])));
+    world.call(id(B), |ctl, _| ctl.call(|node, now| node.join(now, &[old])));
     assert_eq!(world.node(id(B)).unwrap().local().addr, old, "it takes the seed for itself");
     let meet = |world: &Quiet| {
         let sees = |process| {
@@ -482,7 +482,7 @@ fn pair(network: Network) -> Quiet {
 
 fn meet(world: &mut Quiet) {
     let seed = world.addr(id(A));
-    world.act(id(B), |ctl, _| ctl.act(|node, now| node.join(now, &[seed])));
+    world.call(id(B), |ctl, _| ctl.call(|node, now| node.join(now, &[seed])));
     world.run_for(10 * SECOND);
     assert_eq!([A, B].map(|process| world.node(id(process)).unwrap().live_members()), [2, 2]);
 }
@@ -490,8 +490,8 @@ fn meet(world: &mut Quiet) {
 /// One of the two tells the other something.
 fn tell(world: &mut Quiet, from: usize, payload: &[u8], delivery: Delivery) {
     let name: NodeName = world.name(id(1 - from)).clone();
-    let sent = world.act(id(from), |ctl, _| {
-        ctl.act(|node, now| node.send(now, &name, Channel(3), payload, delivery))
+    let sent = world.call(id(from), |ctl, _| {
+        ctl.call(|node, now| node.send(now, &name, Channel(3), payload, delivery))
     });
     sent.unwrap();
 }

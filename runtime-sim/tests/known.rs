@@ -54,8 +54,8 @@ fn they_need_not_say_who_is_there() {
 fn they_tell_each_other_what_is_new() {
     let mut world = world(30);
     let (first, last) = (ProcessId::new(0), ProcessId::new(29));
-    world.act(first, |ctl, _| {
-        ctl.act(|node, now| node.broadcast(now, Channel(1), b"news")).unwrap();
+    world.call(first, |ctl, _| {
+        ctl.call(|node, now| node.broadcast(now, Channel(1), b"news")).unwrap();
     });
     assert!(world.run_until(10 * SECOND, |world| {
         world.ids().skip(1).all(|id| world.app(id).unwrap().rumors == 1)
@@ -68,7 +68,7 @@ fn they_tell_each_other_what_is_new() {
     let params = world.node(first).unwrap().params().clone();
     world.restart(last, params, Ear::default());
     let seed = world.addr(first);
-    world.act(last, |ctl, _| ctl.act(|node, now| node.join(now, &[seed])));
+    world.call(last, |ctl, _| ctl.call(|node, now| node.join(now, &[seed])));
     assert!(world.run_until(30 * SECOND, |world| counts(world, 30)), "a newcomer is met");
 }
 

@@ -24,8 +24,9 @@ fn a_datagram_arrives_after_exactly_the_delay_of_its_link() {
     let (a, b) = (ProcessId::new(0), ProcessId::new(1));
     let name = world.name(b).clone();
     let sent_at = world.now();
-    world.act(a, |ctl, _| {
-        ctl.act(|node, now| node.send(now, &name, Channel(3), b"x", Delivery::BestEffort)).unwrap();
+    world.call(a, |ctl, _| {
+        ctl.call(|node, now| node.send(now, &name, Channel(3), b"x", Delivery::BestEffort))
+            .unwrap();
     });
     assert!(world.run_until(SECOND, |world| message(world, b).is_some()));
     assert_eq!(world.now().saturating_since(sent_at), 40 * MS);
@@ -38,11 +39,11 @@ fn a_reliable_message_of_many_pieces_arrives_whole_and_in_order_whatever_the_jit
     let (a, b) = (ProcessId::new(0), ProcessId::new(1));
     let name = world.name(b).clone();
     let payload: Vec<u8> = (0..200_000_u32).map(|i| (i % 251) as u8).collect();
-    world.act(a, |ctl, _| {
+    world.call(a, |ctl, _| {
         let send = |node: &mut rumormill::Node, now| {
             node.send(now, &name, Channel(3), &payload, Delivery::Reliable)
         };
-        ctl.act(send).unwrap();
+        ctl.call(send).unwrap();
     });
     assert!(world.run_until(5 * SECOND, |world| message(world, b).is_some()));
     assert!(message(&world, b) == Some(payload));
@@ -88,7 +89,7 @@ fn a_downlink_slows_a_stream_down_and_loses_none_of_it() {
 fn send_to_first(world: &mut World<Notebook>, sender: usize, payload: &[u8], delivery: Delivery) {
     let name = world.name(ProcessId::new(0)).clone();
     world.call(ProcessId::new(sender), |ctl, _| {
-        ctl.act(|node, now| node.send(now, &name, Channel(3), payload, delivery)).unwrap();
+        ctl.call(|node, now| node.send(now, &name, Channel(3), payload, delivery)).unwrap();
     });
 }
 
@@ -121,7 +122,7 @@ fn a_crashed_process_is_missed_and_welcome_when_it_starts_anew() {
     assert!(world.run_until(60 * SECOND, |world| sees(world, 0) == 2));
     world.restart(c, params(), Notebook::default());
     let seed = world.addr(a);
-    world.act(c, |ctl, _| ctl.act(|node, now| node.join(now, &[seed])));
+    world.call(c, |ctl, _| ctl.call(|node, now| node.join(now, &[seed])));
     assert!(world.run_until(30 * SECOND, |world| sees(world, 0) == 3 && sees(world, 2) == 3));
     let name = world.name(c).as_bytes().to_vec();
     let state = world.node(a).and_then(|node| node.member(&name)).map(|member| member.state);
@@ -142,7 +143,7 @@ fn a_boot_epoch_begins_with_the_seconds_and_prevails_over_an_earlier_one_of_the_
     world.restart(c, params(), Notebook::default());
     assert_eq!(begins(&world), 1, "what runtime-mio would begin with");
     let seed = world.addr(ProcessId::new(0));
-    world.act(c, |ctl, _| ctl.act(|node, now| node.join(now, &[seed])));
+    world.call(c, |ctl, _| ctl.call(|node, now| node.join(now, &[seed])));
     let know_it = |world: &World<Notebook>| {
         [0, 1].iter().all(|&index| {
             let node = world.node(ProcessId::new(index)).unwrap();
@@ -166,7 +167,7 @@ fn a_stream_to_a_crashed_process_fails_and_one_to_nobody_too() {
     world.crash(b);
     let nobody = "192.0.2.1:7946".parse().unwrap();
     let seeds = [world.addr(b), nobody];
-    world.act(a, |ctl, _| ctl.act(|node, now| node.join(now, &seeds)));
+    world.call(a, |ctl, _| ctl.call(|node, now| node.join(now, &seeds)));
     let failed = |world: &World<Notebook>| {
         let events = &world.app(a).unwrap().0;
         events.iter().filter(|event| matches!(event.fact, EventKind::SeedFailed { .. })).count()
@@ -179,12 +180,12 @@ fn a_process_that_dies_in_mid_call_takes_the_stream_along() {
     let mut world = joined(2, Network { latency: Latency::Uniform(50 * MS), ..quiet() });
     let (a, b) = (ProcessId::new(0), ProcessId::new(1));
     let name = world.name(b).clone();
-    world.act(a, |ctl, _| {
+    world.call(a, |ctl, _| {
         let payload = vec![1; 100_000];
         let send = |node: &mut rumormill::Node, now| {
             node.send(now, &name, Channel(3), &payload, Delivery::Reliable)
         };
-        ctl.act(send).unwrap();
+        ctl.call(send).unwrap();
     });
     // The call has arrived; word that it was answered is on its way, and nothing was written yet.
     world.run_for(80 * MS);
@@ -202,7 +203,7 @@ fn a_call_whose_caller_has_given_up_fails_as_soon_as_it_is_taken() {
     let (a, b) = (ProcessId::new(0), ProcessId::new(1));
     let failed = |world: &World<Notebook>, id| world.node(id).unwrap().stats().streams_failed;
     let seed = world.addr(a);
-    world.act(b, |ctl, _| ctl.act(|node, now| node.join(now, &[seed])));
+    world.call(b, |ctl, _| ctl.call(|node, now| node.join(now, &[seed])));
     world.run_for(11 * SECOND);
     assert_eq!((failed(&world, b), world.stats().streams), (1, 0), "the caller gives up first");
     assert!(world.run_until(2 * SECOND, |world| world.stats().streams == 1));
@@ -308,7 +309,7 @@ fn world(size: usize, network: Network) -> World<Notebook> {
 fn join_all(world: &mut World<Notebook>) {
     let seed = world.addr(ProcessId::new(0));
     for id in world.ids() {
-        world.act(id, |ctl, _| ctl.act(|node, now| node.join(now, &[seed])));
+        world.call(id, |ctl, _| ctl.call(|node, now| node.join(now, &[seed])));
     }
 }
 
@@ -337,8 +338,9 @@ fn at_rest(network: Network) -> World<Notebook> {
 
 fn send_to_the_third(world: &mut World<Notebook>, sender: ProcessId) {
     let name = world.name(ProcessId::new(2)).clone();
-    world.act(sender, |ctl, _| {
-        ctl.act(|node, now| node.send(now, &name, Channel(3), b"x", Delivery::BestEffort)).unwrap();
+    world.call(sender, |ctl, _| {
+        ctl.call(|node, now| node.send(now, &name, Channel(3), b"x", Delivery::BestEffort))
+            .unwrap();
     });
 }
 

@@ -445,7 +445,7 @@ impl JoinTargets {
 
     /// Describes the addresses at which no member answers. Empty if there are none.
     fn unanswered(&self) -> String {
-        let (live, is_alone) = self.cluster.act(|node, _| {
+        let (live, is_alone) = self.cluster.call(|node, _| {
             let live: Vec<_> = node.members().live().map(|member| member.addr).collect();
             (live, node.live_members() <= 1)
         });

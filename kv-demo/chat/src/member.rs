@@ -200,7 +200,7 @@ impl ChatMember {
     }
 
     fn poll_group(&mut self, ctl: &mut Ctl<'_>) {
-        while let Some(event) = ctl.act(self.node, |node, now| self.seat.poll(node, now)) {
+        while let Some(event) = ctl.call(self.node, |node, now| self.seat.poll(node, now)) {
             self.on_group(ctl, event);
         }
     }
@@ -230,7 +230,7 @@ impl ChatMember {
             ),
         }
         self.stage = Stage::Announcing;
-        ctl.act(self.node, |node, now| {
+        ctl.call(self.node, |node, now| {
             node.leave_within(now, LEAVE_LIMIT.saturating_sub(now.saturating_since(since)));
         });
         ctl.leave_and_stop();
@@ -419,7 +419,7 @@ impl ChatMember {
         if self.word != Some(word) {
             self.word = Some(word);
             if let Err(error) =
-                ctl.act(self.node, |node, now| self.tags.announce(node, now, Some(word)))
+                ctl.call(self.node, |node, now| self.tags.announce(node, now, Some(word)))
             {
                 self.outcome = Err(error.into());
                 return true;

@@ -76,7 +76,7 @@ pub fn run_as_guest(setup: &ChatSetup, forwards_foreign: bool) -> Result<(), Cha
         incarnation: None,
     })?;
     let tags = Tags { group: setup.group.clone(), order: setup.order };
-    runtime.act(node, |node, now| tags.announce(node, now, None))?;
+    runtime.call(node, |node, now| tags.announce(node, now, None))?;
     let seat = join_group(&mut runtime, node, setup, &tags).map_err(system("draw a seed"))?;
     let wake = || {
         let handle = handle.clone();
@@ -136,7 +136,7 @@ fn join_group(
         multicast::Settings { order: setup.order, expect: setup.expect, seed: entropy()? };
     let (seed, link_faults) = (u64::from_ne_bytes(entropy()?), setup.roughness);
     let tags = tags.clone();
-    Ok(runtime.act(node, |node, now| {
+    Ok(runtime.call(node, |node, now| {
         let belongs = Box::new(move |member: &Member<'_>| tags.include(member));
         MachineDriver::new(node, CHANNEL, &setup.group, belongs, |own| {
             let member = Multicast::new(now, own.clone(), &settings);

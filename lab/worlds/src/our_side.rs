@@ -69,7 +69,7 @@ impl Side for OurSide {
     fn broadcast(&mut self, origin: usize, number: usize) -> Result<(), String> {
         let payload = plan::payload(number, self.size);
         self.world.call(ProcessId::new(origin), |ctl, listener| {
-            let sent = ctl.act(|node, now| node.broadcast(now, CHANNEL, &payload));
+            let sent = ctl.call(|node, now| node.broadcast(now, CHANNEL, &payload));
             let id = sent.map_err(|error| match error {
                 BroadcastError::TooLarge { max, .. } => {
                     format!("payloads have at most {max} bytes: lower --size, or choose other rows with --only")

@@ -71,7 +71,7 @@ impl App for Recorder {
             }
             EventKind::AskJoin { ask, .. } | EventKind::AskMerge { ask, .. } => {
                 if let Some(verdict) = self.policy {
-                    ctl.act(|node, now| node.answer(now, ask, verdict));
+                    ctl.call(|node, now| node.answer(now, ask, verdict));
                 }
             }
             _ => {}
@@ -81,7 +81,7 @@ impl App for Recorder {
     fn on_turn(&mut self, ctl: &mut Ctl<'_>) {
         if self.sends_state && core::mem::take(&mut self.is_changed) {
             let state = self.heard.keys().flat_map(|number| number.to_be_bytes()).collect();
-            ctl.act(|node, _| node.set_channel_state(STATE, state));
+            ctl.call(|node, _| node.set_channel_state(STATE, state));
         }
     }
 }
@@ -128,7 +128,7 @@ pub(super) fn cluster_of<A: App + Default>(
 pub(super) fn reconfigure<A: App>(world: &mut World<A>, config: &Config) {
     for process in world.ids() {
         let params = params(config.clone());
-        world.act(process, |ctl, _| ctl.act(|node, now| node.set_params(now, params)));
+        world.call(process, |ctl, _| ctl.call(|node, now| node.set_params(now, params)));
     }
 }
 
@@ -136,7 +136,7 @@ pub(super) fn reconfigure<A: App>(world: &mut World<A>, config: &Config) {
 pub(super) fn join<A: App>(world: &mut World<A>, process: ProcessId, seed: ProcessId) {
     let seed = world.addr(seed);
     if seed != world.addr(process) {
-        world.act(process, |ctl, _| ctl.act(|node, now| node.join(now, &[seed])));
+        world.call(process, |ctl, _| ctl.call(|node, now| node.join(now, &[seed])));
     }
 }
 
@@ -150,9 +150,9 @@ pub(super) fn broadcast(
 ) {
     let mut payload = number.to_be_bytes().to_vec();
     payload.resize(8 + padding, 0);
-    let sent = world.act(process, |ctl, app| {
+    let sent = world.call(process, |ctl, app| {
         app.record_broadcast(&payload[..8], ctl.now());
-        ctl.act(|node, now| node.broadcast(now, channel, &payload))
+        ctl.call(|node, now| node.broadcast(now, channel, &payload))
     });
     sent.expect("the broadcast fits");
 }

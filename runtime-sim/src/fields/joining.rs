@@ -78,7 +78,7 @@ fn join_one_by_one(world: &mut World<Recorder>, newcomer: ProcessId, seeds: &[Pr
             !waits || failed(world) > before
         });
         let addr = world.addr(seed);
-        world.act(newcomer, |ctl, _| ctl.act(|node, _| node.stop_joining(&[addr])));
+        world.call(newcomer, |ctl, _| ctl.call(|node, _| node.stop_joining(&[addr])));
     }
     let members = world.ids().filter(|&id| world.node(id).is_some()).count();
     time_until(world, 10 * SECOND, |world| all_see(world, members));
@@ -159,7 +159,7 @@ fn refused_join(seed: u64, config: &Config) -> RefusedJoin {
     let mut world: World<Recorder> = cluster(seed, 3, &Config::lan());
     let members: Vec<_> = world.ids().collect();
     for &process in &members {
-        world.act(process, |_, app| app.policy = Some(Answer::Refuse));
+        world.call(process, |_, app| app.policy = Some(Answer::Refuse));
     }
     reconfigure(&mut world, config);
     let stranger = world.spawn(Spawn::numbered(3, params(Config::lan())), Recorder::default());

@@ -64,7 +64,7 @@ fn renew(world: &mut World<Recorder>, nodes: usize, number: u64) {
     let mut meta = vec![0; 400];
     meta[..8].copy_from_slice(&number.to_be_bytes());
     for process in (0..nodes).map(id).filter(|&id| world.node(id).is_some()).collect::<Vec<_>>() {
-        let set = world.act(process, |ctl, _| ctl.act(|node, now| node.set_meta(now, &meta)));
+        let set = world.call(process, |ctl, _| ctl.call(|node, now| node.set_meta(now, &meta)));
         set.expect("it fits");
     }
 }
@@ -100,7 +100,7 @@ fn missed(seed: u64, config: &Config) -> (u64, Figure) {
     let mut world: World<Recorder> = cluster(seed, nodes, &Config::lan());
     reconfigure(&mut world, config);
     for process in world.ids() {
-        world.act(process, |_, app| app.sends_state = true);
+        world.call(process, |_, app| app.sends_state = true);
     }
     world.network_mut().loss = Ratio::percent(25);
     let mut rng = Chance::child(seed, Part::Workload);
@@ -188,7 +188,7 @@ fn leavers(seed: u64, waits: bool) -> (u64, Figure) {
     for index in staying..nodes {
         renew(&mut world, nodes, index as u64);
         let process = id(index);
-        world.act(process, |ctl, _| ctl.act(rumormill::Node::leave));
+        world.call(process, |ctl, _| ctl.call(rumormill::Node::leave));
         if waits {
             time_until(&mut world, TIMEOUT, |world| {
                 world.app(process).is_some_and(|app| app.has_left)
@@ -296,7 +296,7 @@ impl App for Store {
     fn on_turn(&mut self, ctl: &mut Ctl<'_>) {
         self.forget_deletions(ctl.now().as_micros());
         let state = self.encode();
-        ctl.act(|node, _| node.set_channel_state(STATE, state.into()));
+        ctl.call(|node, _| node.set_channel_state(STATE, state.into()));
     }
 }
 
@@ -306,10 +306,10 @@ fn zombie(seed: u64, sends_floor: bool) -> (u64, Figure) {
     let nodes = 6;
     let mut world: World<Store> = cluster(seed, nodes, &Config::lan());
     for process in world.ids() {
-        world.act(process, |_, app| app.sends_floor = sends_floor);
+        world.call(process, |_, app| app.sends_floor = sends_floor);
     }
     let write = |world: &mut World<Store>, key, is_there| {
-        world.act(id(0), |ctl, app| app.write(key, ctl.now().as_micros(), is_there));
+        world.call(id(0), |ctl, app| app.write(key, ctl.now().as_micros(), is_there));
     };
     let holders = |world: &World<Store>, key| {
         world.ids().filter_map(|id| world.app(id)).filter(|app| app.has(key)).count() as u64

@@ -181,7 +181,8 @@ impl Stage {
             return;
         }
         self.world.act_watched(id, |ctl, _, film| {
-            if let Ok(message) = ctl.act(|node, now| node.broadcast(now, CHANNEL, b"color=green")) {
+            if let Ok(message) = ctl.call(|node, now| node.broadcast(now, CHANNEL, b"color=green"))
+            {
                 film.wrote(now, node, message.short());
             }
         });
@@ -197,7 +198,7 @@ impl Stage {
             let running =
                 self.world.ids().filter(|&other| other != id && self.world.node(other).is_some());
             let seeds: Vec<_> = running.take(2).map(|other| self.world.addr(other)).collect();
-            self.world.act(id, |ctl, _| ctl.act(|node, now| node.join(now, &seeds)));
+            self.world.call(id, |ctl, _| ctl.call(|node, now| node.join(now, &seeds)));
         } else {
             return;
         }

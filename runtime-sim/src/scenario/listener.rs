@@ -144,7 +144,7 @@ impl App for Listener {
     fn on_turn(&mut self, ctl: &mut Ctl<'_>) {
         if core::mem::take(&mut self.is_changed) {
             let state = self.heard.iter().flat_map(|&number| message(number)).collect();
-            ctl.act(|node, _| node.set_channel_state(CHANNEL, state));
+            ctl.call(|node, _| node.set_channel_state(CHANNEL, state));
         }
         self.turns += 1;
         if self.disk == Disk::Saved && self.turns.is_multiple_of(SYNC_EVERY) {

@@ -147,7 +147,7 @@ impl<'a> ScenarioRun<'a> {
         } else {
             numbered(through.index()).addr
         };
-        self.world.act(id, |ctl, _| ctl.act(|node, now| node.join(now, &[seed])));
+        self.world.call(id, |ctl, _| ctl.call(|node, now| node.join(now, &[seed])));
     }
 
     /// Starts a cluster with another label, whose nodes try to join ours.
@@ -167,7 +167,7 @@ impl<'a> ScenarioRun<'a> {
             self.world.watch_mut().lives_apart(spawn.addr.ip());
             let id = self.world.spawn(spawn, self.fresh_app());
             let seeds = [first, index - first, 0].map(|seed| numbered(seed).addr);
-            self.world.act(id, |ctl, _| ctl.act(|node, now| node.join(now, &seeds)));
+            self.world.call(id, |ctl, _| ctl.call(|node, now| node.join(now, &seeds)));
         }
     }
 
@@ -298,9 +298,9 @@ impl<'a> ScenarioRun<'a> {
         self.told += 1;
         let payload = message(self.told);
         let channel = self.channel();
-        self.world.act(id, |ctl, app| {
+        self.world.call(id, |ctl, app| {
             // The broadcast fails if the node has left the cluster.
-            if ctl.act(|node, now| node.broadcast(now, channel, &payload)).is_ok() {
+            if ctl.call(|node, now| node.broadcast(now, channel, &payload)).is_ok() {
                 app.receive_state(&payload);
             }
         });
@@ -313,10 +313,10 @@ impl<'a> ScenarioRun<'a> {
         }
         self.told += 1;
         let (number, channel) = (self.told, self.channel());
-        self.world.act(id, |ctl, app| {
+        self.world.call(id, |ctl, app| {
             let most = ctl.node().broadcast_len_max();
             let payload = long_message(number, length(size, ctl.node()).min(most));
-            let told = ctl.act(|node, now| match key {
+            let told = ctl.call(|node, now| match key {
                 Some(key) => node.broadcast_keyed(now, channel, key, &payload),
                 None => node.broadcast(now, channel, &payload),
             });
@@ -333,10 +333,10 @@ impl<'a> ScenarioRun<'a> {
         }
         self.told += 1;
         let (number, channel, name) = (self.told, self.channel(), self.world.name(to).clone());
-        self.world.act(from, |ctl, app| {
+        self.world.call(from, |ctl, app| {
             let payload = long_message(number, length(size, ctl.node()));
             // Sending fails if the receiver is unknown, or if the payload does not fit a datagram.
-            if ctl.act(|node, now| node.send(now, &name, channel, &payload, delivery)).is_ok() {
+            if ctl.call(|node, now| node.send(now, &name, channel, &payload, delivery)).is_ok() {
                 app.receive_one(&payload);
             }
         });
@@ -347,7 +347,7 @@ impl<'a> ScenarioRun<'a> {
         if self.is_responsive(id) {
             // Ignore the error that a node returns after it has left the cluster.
             let _ =
-                self.world.act(id, |ctl, _| ctl.act(|node, now| node.set_meta(now, &tags(seed))));
+                self.world.call(id, |ctl, _| ctl.call(|node, now| node.set_meta(now, &tags(seed))));
         }
     }
 
@@ -421,7 +421,7 @@ impl<'a> ScenarioRun<'a> {
         if !self.is_responsive(id) {
             return 0;
         }
-        self.world.act(id, |ctl, _| ctl.act(Node::leave));
+        self.world.call(id, |ctl, _| ctl.call(Node::leave));
         1
     }
 

@@ -79,7 +79,9 @@ fn the_first_rumour_of_every_member_takes_the_direct_path() {
         // An anchor that changes its tags stays one, also beyond the time after which round trips are measured anew.
         let before = anchors(&cast);
         cast.world
-            .act(id(before[0]), |ctl, _| ctl.act(|node, now| node.set_tags(now, [("role", "web")])))
+            .call(id(before[0]), |ctl, _| {
+                ctl.call(|node, now| node.set_tags(now, [("role", "web")]))
+            })
             .unwrap();
         cast.run(75 * SECOND);
         assert_eq!(anchors(&cast), before);

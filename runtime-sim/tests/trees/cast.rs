@@ -289,7 +289,7 @@ impl Cast {
     fn join(&mut self, index: usize) {
         let seeds: Vec<SocketAddr> =
             self.running().filter(|&other| other != index).take(1).map(addr).collect();
-        self.world.act(id(index), |ctl, _| ctl.act(|node, now| node.join(now, &seeds)));
+        self.world.call(id(index), |ctl, _| ctl.call(|node, now| node.join(now, &seeds)));
     }
 
     /// Waits until all who run see all who run, and nobody else.
@@ -383,8 +383,8 @@ impl Cast {
             self.world.watch_mut().hear(id(index), number, Receipt { at, from: None });
             payloads.push((channel, payload));
         }
-        self.world.act(id(index), |ctl, _| {
-            ctl.act(|node, now| {
+        self.world.call(id(index), |ctl, _| {
+            ctl.call(|node, now| {
                 for (channel, payload) in payloads {
                     let id = node.broadcast(now, channel, &payload).unwrap().short();
                     self.said.push(Broadcast { id, at, payload, owed: owed.clone() });

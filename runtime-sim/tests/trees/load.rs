@@ -126,8 +126,8 @@ impl Cluster {
     fn talk(&mut self, origins: &[usize], count: usize, pause: Duration) -> Load {
         std::mem::take(self.world.watch_mut());
         for &origin in origins.iter().cycle().take(count) {
-            self.world.act(self.ids[origin], |ctl, _| {
-                ctl.act(|node, now| node.broadcast(now, CHANNEL, &[7; 64])).unwrap();
+            self.world.call(self.ids[origin], |ctl, _| {
+                ctl.call(|node, now| node.broadcast(now, CHANNEL, &[7; 64])).unwrap();
             });
             self.world.run_for(pause);
         }
@@ -188,8 +188,8 @@ fn first_after(victims: &[usize]) -> Duration {
     let living: Vec<usize> = (1..64).filter(|index| !victims.contains(index)).collect();
     let all = heard(&cluster.world, living[0]) + 1;
     let start = cluster.world.now();
-    cluster.world.act(cluster.ids[0], |ctl, _| {
-        ctl.act(|node, now| node.broadcast(now, CHANNEL, &[7; 64])).unwrap();
+    cluster.world.call(cluster.ids[0], |ctl, _| {
+        ctl.call(|node, now| node.broadcast(now, CHANNEL, &[7; 64])).unwrap();
     });
     let has_come =
         |world: &World<Silent, Load>| living.iter().all(|&index| heard(world, index) >= all);

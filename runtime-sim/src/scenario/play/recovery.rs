@@ -97,7 +97,7 @@ impl ScenarioRun<'_> {
                 config.push_pull_interval = None;
             }
             let params = self.scenario.params(config);
-            self.world.act(id, |ctl, _| ctl.act(|node, now| node.set_params(now, params)));
+            self.world.call(id, |ctl, _| ctl.call(|node, now| node.set_params(now, params)));
         }
     }
 

@@ -56,7 +56,7 @@ impl Crowd {
             self.world.spawn(Spawn::numbered(index, params), Ear::default());
         }
         for index in indices.filter(|&index| index > 0) {
-            self.world.act(id(index), |ctl, _| ctl.act(|node, now| node.join(now, &[addr(0)])));
+            self.world.call(id(index), |ctl, _| ctl.call(|node, now| node.join(now, &[addr(0)])));
         }
     }
 
@@ -68,9 +68,9 @@ impl Crowd {
     /// Has one say something, and a tenth of a second pass.
     fn say(&mut self, index: usize) {
         let payload = (self.said.len() as u64).to_be_bytes();
-        let said = self.world.act(id(index), |ctl, ear| {
+        let said = self.world.call(id(index), |ctl, ear| {
             ear.heard.insert(self.said.len());
-            ctl.act(|node, now| node.broadcast(now, Channel(1), &payload))
+            ctl.call(|node, now| node.broadcast(now, Channel(1), &payload))
         });
         self.said.push(said.unwrap().short());
         self.world.run_for(100 * MS);

@@ -36,7 +36,7 @@ pub(super) async fn members(request: ApiRequest<'_>) -> Result<Response, HttpErr
         _ => Some(&request.api.cluster),
     };
     let members: Option<Vec<_>> = cluster.map(|cluster| {
-        cluster.act(|node, _| node.members().map(|member| agent_member(&member)).collect())
+        cluster.call(|node, _| node.members().map(|member| agent_member(&member)).collect())
     });
     Ok(json(&members.unwrap_or_default()))
 }
@@ -48,7 +48,7 @@ pub(super) async fn describe_self(request: ApiRequest<'_>) -> Result<Response, H
     let others = api.handle.read(Freshness::Local, None, Cell::other_cells).await?;
     let others = others.into_values().flatten();
     let datacenter = api.datacenter.to_string();
-    let mut own = api.cluster.act(|node, _| agent_self(&node.local(), &datacenter, true));
+    let mut own = api.cluster.call(|node, _| agent_self(&node.local(), &datacenter, true));
     own["Config"]["OtherCells"] =
         others.map(|name| String::from_utf8_lossy(&name).into_owned()).collect();
     Ok(json(&own))

@@ -258,7 +258,7 @@ pub fn serve_with(
         return Err(HttpPortError::Unguarded(addr));
     }
     let cluster = server.cluster().clone();
-    let node_name = cluster.act(|node, _| Bytes::copy_from_slice(node.local().name.as_bytes()));
+    let node_name = cluster.call(|node, _| Bytes::copy_from_slice(node.local().name.as_bytes()));
     let (proxy, wan_listener) = wan.map(open_wan).transpose()?.unzip();
     let listener = listener.into_std()?;
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -320,7 +320,7 @@ fn open_wan(
     Wan { pool, listener, .. }: Wan,
 ) -> Result<(DatacenterProxy, WanListener), HttpPortError> {
     let addr = listener.local_addr()?;
-    let has_keys = pool.cluster().act(|node, _| !node.keyring().is_empty());
+    let has_keys = pool.cluster().call(|node, _| !node.keyring().is_empty());
     // This port needs encryption keys even if the server has a token. Without keys, anybody could pose as another
     // datacentre, and would then receive forwarded requests that contain the token.
     if !has_keys && !addr.ip().to_canonical().is_loopback() {

@@ -22,7 +22,7 @@ pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpErro
     let (mut dataset, now_ms) = api.handle.read(freshness, None, read_dataset).await?;
     let command = [Bytes::from_static(b"exists"), request.argument.clone()];
     let reply = run(&mut dataset, &mut Context { now_ms, ..Context::default() }, &command);
-    let address = api.cluster.act(|node, _| {
+    let address = api.cluster.call(|node, _| {
         let local = node.local();
         let mut addr: SocketAddr = local.tag(REDIS)?.parse().ok()?;
         if addr.ip().is_unspecified() {

@@ -243,7 +243,7 @@ pub(super) async fn create(mut request: ApiRequest<'_>) -> Result<Response, Http
     let body = request.read_body(BODY_MAX).await?;
     let spec = parse_spec(&body, agent.as_ref().unwrap_or(node_name), *session_ttl_min)?;
     let is_live = || {
-        cluster.act(|node, _| {
+        cluster.call(|node, _| {
             node.members().live().any(|member| member.name.as_bytes() == &spec.node[..])
         })
     };

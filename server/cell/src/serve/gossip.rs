@@ -221,7 +221,7 @@ fn unresponsive_voters(leader: &Member<'_>) -> Vec<ServerId> {
 
 /// Returns the ID, name and Redis address of each live server that has a Redis port.
 pub(crate) fn redis_addresses(cluster: &Cluster) -> Vec<(ServerId, String, SocketAddr)> {
-    cluster.act(|node, _| {
+    cluster.call(|node, _| {
         let found = node.members().live().filter_map(|member| {
             let mut addr: SocketAddr = member.tag(REDIS)?.parse().ok()?;
             if addr.ip().is_unspecified() {
@@ -235,7 +235,7 @@ pub(crate) fn redis_addresses(cluster: &Cluster) -> Vec<(ServerId, String, Socke
 
 /// Returns the name and boot epoch of each other live server. The boot epoch changes when a server restarts.
 pub(super) fn other_servers(cluster: &Cluster) -> BTreeSet<(NodeName, Option<BootEpoch>)> {
-    cluster.act(|node, _| {
+    cluster.call(|node, _| {
         let own = node.local().name;
         let others = node.members().live().filter(|member| member.name != own);
         let others = others.filter(|member| member.tag(ID).is_some());
@@ -251,7 +251,7 @@ pub(crate) fn memory_limits(cluster: &Cluster) -> BTreeMap<ServerId, (String, Me
         let (max, policy) = member.tag(MEMORY)?.split_once(',')?;
         Some(Memory { max: max.parse().ok()?, policy: policy.parse().ok()? })
     };
-    cluster.act(|node, _| {
+    cluster.call(|node, _| {
         let found = node.members().live().filter_map(|member| {
             let memory = read_memory(&member).unwrap_or_default();
             Some((parse_server(&member)?.0, (member.name.to_string(), memory)))
@@ -262,7 +262,7 @@ pub(crate) fn memory_limits(cluster: &Cluster) -> BTreeMap<ServerId, (String, Me
 
 /// Returns the Raft address of each live server.
 pub(crate) fn peer_addresses(cluster: &Cluster) -> BTreeMap<ServerId, SocketAddr> {
-    cluster.act(|node, _| {
+    cluster.call(|node, _| {
         let live = node.members().live().filter_map(|member| parse_server(&member));
         live.map(|(id, _, addr)| (id, addr)).collect()
     })
@@ -270,7 +270,7 @@ pub(crate) fn peer_addresses(cluster: &Cluster) -> BTreeMap<ServerId, SocketAddr
 
 /// Returns the name of a server if its gossip state is alive. Returns `None` for any other state, including suspect.
 pub(super) fn name_if_alive(cluster: &Cluster, server: ServerId) -> Option<NodeName> {
-    cluster.act(|node, _| {
+    cluster.call(|node, _| {
         let mut alive = node.members().filter(|member| member.state == MemberState::Alive);
         let found = alive.find(|member| parse_server(member).is_some_and(|(id, ..)| id == server));
         found.map(|member| member.name.clone())
@@ -335,7 +335,7 @@ struct GossipView {
 
 impl GossipView {
     fn read(cluster: &Cluster, me: ServerId, leader: Option<ServerId>) -> Self {
-        cluster.act(|node, _| {
+        cluster.call(|node, _| {
             let (mut servers, mut addresses) = (BTreeMap::new(), BTreeMap::new());
             let (mut others, mut unresponsive) = (BTreeSet::new(), Vec::new());
             for member in node.members() {

@@ -130,12 +130,12 @@ pub(super) async fn exchange(cluster: Cluster, pubsub: Weak<PubSub>) {
                 let Some(due) = reporter.poll(topics.changes(), others, wall_ms()) else {
                     continue;
                 };
-                let own = cluster.act(|node, _| node.local().name.clone());
+                let own = cluster.call(|node, _| node.local().name.clone());
                 let payload = to_bytes(&SubscriberReport::new(&own, due.at_ms, &topics));
                 drop(topics);
                 for (name, _) in &due.recipients {
                     // There is no need to retry: an unreachable server is sent a new report when it comes back.
-                    let sent = cluster.act(|node, now| {
+                    let sent = cluster.call(|node, now| {
                         node.send(now, name, CHANNEL, &payload, Delivery::Reliable)
                     });
                     if let Err(error) = sent {

@@ -61,7 +61,7 @@ impl Wan {
         datacenter: Datacenter,
         options: WanOptions,
     ) -> Pending<Result<Self, ServeError>> {
-        let own = server.cluster().act(|node, _| node.local().name.clone());
+        let own = server.cluster().call(|node, _| node.local().name.clone());
         Box::pin(Self::open(own, server.handle(), datacenter, options))
     }
 
@@ -192,7 +192,7 @@ impl Pool {
 
     /// Returns all servers that have not left, nearest first.
     fn servers(&self) -> Vec<WanServer> {
-        let mut servers: Vec<_> = self.cluster.act(|node, _| {
+        let mut servers: Vec<_> = self.cluster.call(|node, _| {
             let known = node.members().filter(|member| member.state != MemberState::Left);
             known
                 .filter_map(|member| parse_server(&member, node.rtt(member.name.as_bytes())))
