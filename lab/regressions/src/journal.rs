@@ -35,6 +35,8 @@ pub struct Call {
     source: Source,
     /// The time at which the plan wanted the call. Delays count from here, so that they include backpressure.
     due_at: Instant,
+    /// Whether this is the short call that ends a loop. Such calls would otherwise be the median among a few large ones.
+    is_last: bool,
     pub outcome: Outcome,
     /// For each host, the time at which the payload arrived there, or at which its answer came back.
     arrivals: [Option<Instant>; HOSTS_MAX],
@@ -51,10 +53,11 @@ pub struct Journal {
 
 impl Journal {
     /// Records a call that is about to be made, and returns its id.
-    pub fn add_call(&mut self, source: Source, due_at: Instant) -> usize {
+    pub fn add_call(&mut self, source: Source, due_at: Instant, is_last: bool) -> usize {
         self.calls.push(Call {
             source,
             due_at,
+            is_last,
             outcome: Outcome::Unsent,
             arrivals: [None; HOSTS_MAX],
         });
@@ -87,6 +90,7 @@ impl Journal {
 
     fn add_deliveries(&mut self, plan: &Plan, activity: usize, name: &str) {
         let (mut delays, mut lost, mut failed) = (Vec::new(), 0, 0);
+        let mut last_delays = Vec::new();
         for call in self.calls.iter().filter(|call| call.source.activity == activity) {
             let Source { sender, recipient, .. } = call.source;
             failed += u64::from(call.outcome == Outcome::Failed);
@@ -97,14 +101,16 @@ impl Journal {
             for host in (0..plan.founders).filter(|&host| is_receiver(host) && plan.stays(host)) {
                 // A build that lets a stopping member make more of its calls must not look slower for that.
                 if plan.stays(sender) {
-                    delays.push(call.arrivals[host].map_or(NEVER, |at| at - call.due_at));
+                    let list = if call.is_last { &mut last_delays } else { &mut delays };
+                    list.push(call.arrivals[host].map_or(NEVER, |at| at - call.due_at));
                 }
                 lost +=
                     u64::from(call.arrivals[host].is_none() && call.outcome == Outcome::Accepted);
             }
         }
         delays.sort_unstable();
-        for (rank, delay) in [("median", delays.get(delays.len() / 2)), ("worst", delays.last())] {
+        let (median, last) = (delays.get(delays.len() / 2), last_delays.iter().max());
+        for (rank, delay) in [("median", median), ("worst", delays.last()), ("last", last)] {
             self.add(
                 &format!("{name}: {rank} delay (ms)"),
                 delay.map_or(0, |it| it.as_millis() as u64),

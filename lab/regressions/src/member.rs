@@ -199,7 +199,7 @@ impl Member {
             let due_at = first_at + offset;
             sleep_until(due_at).await;
             for _ in 0..count {
-                let id = self.journal().add_call(source, due_at);
+                let id = self.journal().add_call(source, due_at, offset == DURATION_MAX);
                 let mut payload = vec![7; len];
                 payload[..size_of::<usize>()].copy_from_slice(&id.to_be_bytes());
                 if matches!(activity.kind, Kind::Requests | Kind::Queries) {

@@ -53,7 +53,7 @@ impl Kind {
 /// between small and large traffic.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Shape {
-    /// Many payloads that each fit a datagram.
+    /// Many short payloads, which in most plans fit a datagram.
     Steady,
     /// A few payloads that are about as large as possible.
     Large,
@@ -268,6 +268,7 @@ impl Plan {
             _ => 500e3,
         });
         let len = match shape {
+            Shape::Steady if rng.u8(..5) == 0 => draw_scaled(rng, 1_000.0, 20_000.0),
             Shape::Steady => draw_scaled(rng, 200.0, 1_000.0),
             Shape::Large => draw_scaled(rng, len_max / 3.0, len_max),
             Shape::Any => draw_scaled(rng, 8.0, len_max),
