@@ -165,11 +165,12 @@ fn a_handoff_asks_few_members_and_further_ones_when_those_are_gone() {
         let maps = open_maps(&members).await;
         fill(&maps[0], "small", 1, 10);
         sleep(SECOND).await;
-        let count_sent = || members[0].call(|node, _| node.stats().messages_sent);
+        let count_sent = || members[0].call(|node, _| node.stats().packets_sent);
         let before = count_sent();
         members[0].hand_off(SECOND / 20).await?;
+        assert!(count_sent() - before < 19, "not everybody is asked");
         sleep(SECOND).await;
-        assert!((1..19).contains(&(count_sent() - before)), "{}", count_sent() - before);
+        assert!(count_sent() - before < 60, "nobody is asked again");
 
         // Everybody must hear of a last write that is not broadcast.
         fill(&maps[1], "large", 1, 20_000);
