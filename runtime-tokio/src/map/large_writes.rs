@@ -12,7 +12,7 @@ use rumormill::{Instant, Node, RumorId};
 /// Maximum length of a write that is broadcast. It has room for a value of 16 KiB with its key.
 const LEN_MAX: usize = 17 << 10;
 /// Rate of a member's large writes above which they are fetched. It also limits the burst that a later broadcast must wait for.
-const BYTES_PER_SECOND: usize = 64 << 10;
+pub(super) const BYTES_PER_SECOND: usize = 64 << 10;
 /// Time within which writes count as one burst, and so do not see each other as a queue.
 const BURST_TIME: Duration = Duration::from_millis(5);
 /// Bytes of earlier bursts that may still lack their acks. This leaves room for a steady writer on a long path.
