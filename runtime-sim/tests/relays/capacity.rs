@@ -95,7 +95,8 @@ fn assert_even_relaying(writers: usize) {
 
 #[test]
 fn narrow_uplinks_carry_little_besides_payloads() {
-    for (seed, writers) in seeds().flat_map(|seed| [(seed, SIZE), (seed, 1)]) {
+    // Without `Peers::queue_in_base`, a single writer overfills its uplink in most seeds, but not in seed 0.
+    for (seed, writers) in seeds().flat_map(|seed| [(seed, SIZE), (seed, 1)]).chain([(2, 1)]) {
         let mut cast = narrow(seed, SIZE);
         let wire_bytes = cast.world.stats().wire_bytes();
         let said = write(&mut cast, 0..writers, 30, 5 * SECOND);
