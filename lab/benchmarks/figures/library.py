@@ -64,6 +64,11 @@ def measure_requests(bench: Bench) -> list[str]:
     return [format_table(["Callers", "Threads", "TCP echoes per second", "Requests per second", "Ratio (range)"], rows)]
 
 
+def measure_deploys(bench: Bench) -> list[str]:
+    output = bench.run("cargo bench --locked -p rumormill-tokio --bench deploys", directory=ROOT)
+    return [format_table(["Members", "Step", "MB beyond idle", "Connections", "Seconds"], read_rows(output))]
+
+
 def measure_elections(bench: Bench) -> list[str]:
     folder = bench.folder / "election"
     results = bench.run_json("kv-demo", "experiment election --out", folder)["rows"]
@@ -126,6 +131,7 @@ SECTIONS = [
         needs=[FIRMWARE_TARGET, require_program("size", "binutils")],
     ),
     Section("requests", measure_requests, minutes=1, builds="a Cargo benchmark"),
+    Section("deploys", measure_deploys, minutes=10, is_virtual=True, builds="a Cargo benchmark"),
     Section("elections", measure_elections, minutes=1, is_virtual=True, plot="docs/elections.svg"),
     Section("multicast", measure_multicast, minutes=3, is_virtual=True),
 ]

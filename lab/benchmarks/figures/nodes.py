@@ -9,7 +9,7 @@ from .text import find, format_number, format_rate, format_ratio, format_table
 
 RELEASE_VARIABLE = "RUMORMILL_BESIDE"
 RELEASE = Tool(
-    "release 0.1.6", f"set {RELEASE_VARIABLE} to its optimised kv-demo", lambda: RELEASE_VARIABLE in os.environ
+    "the last release", f"set {RELEASE_VARIABLE} to its optimised kv-demo", lambda: RELEASE_VARIABLE in os.environ
 )
 COMMANDS = ["ping", "set", "get", "incr", "sadd", "hset", "zadd", "mset"]
 PIPELINES = ["Without pipelining", "With pipelines of 16 commands"]
@@ -59,8 +59,8 @@ def measure_tombstones(bench: Bench) -> list[str]:
     cells: dict[str, list[str]] = {}
     for line in output.splitlines():
         if "; " in line:
-            _, measure, ours, theirs = line.split("; ")
-            cells.setdefault(measure, []).append(f"{format_cost(ours)} ({format_cost(theirs)})")
+            _, measure, ours, _ = line.split("; ")
+            cells.setdefault(measure, []).append(format_cost(ours))
     *rows, growth = ([measure, *figures] for measure, figures in cells.items())
     return [
         format_table(["Measure", "No tombstones", "After 780 000 deletes", "After 103 000 expiries"], rows),

@@ -1,7 +1,7 @@
 //! Traffic of joins, restarts and writes in a service whose members each own five entries of a map. It runs in virtual time.
 //!
 //! ```sh
-//! cargo bench -p rumormill-tokio --bench deploys           # 30, 100 and 300 members; a few minutes
+//! cargo bench -p rumormill-tokio --bench deploys           # 30, 100 and 300 members; about ten minutes
 //! cargo bench -p rumormill-tokio --bench deploys -- 100    # one size
 //! ```
 
