@@ -244,7 +244,8 @@ def main() -> int:
                 families[re.sub(r".*overtaking.*|#\d|median|worst", "", it.figure)].append(it)
             if done % 100 == 0:
                 print(f"Compared {done} of {args.plans} plans.", file=sys.stderr)
-        for done, examples in enumerate(pool.map(comparison.find_examples, map(families.__getitem__, sorted(families))), 1):
+        suspects = [families[name] for name in sorted(families)]
+        for done, examples in enumerate(pool.map(comparison.find_examples, suspects), start=1):
             confirmed += examples
             if done % 10 == 0:
                 print(f"Compared the suspects of {done} of {len(families)} figures again.", file=sys.stderr)
