@@ -353,6 +353,11 @@ impl Cluster {
         self.inner.set_tombstone_limits(time, bytes_per_map);
     }
 
+    /// Lets maps broadcast values of up to about 16 KiB; see [`rumormill_tokio::Cluster`](crate::Cluster::broadcast_large_values).
+    pub fn broadcast_large_values(&self) {
+        self.inner.broadcast_large_values();
+    }
+
     /// Metrics of the member, its maps and its elections in the text format of Prometheus; see
     /// [`rumormill_tokio::Cluster`](crate::Cluster::figures).
     #[must_use]

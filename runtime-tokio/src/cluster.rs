@@ -379,6 +379,18 @@ impl Cluster {
         self.maps.set_tombstone_limits(TombstoneLimits { time, bytes: bytes_per_map });
     }
 
+    /// Lets this member's [maps](Self::map) broadcast values of up to about 16 KiB, instead of 1 KiB. Call it before you write.
+    ///
+    /// Such values then arrive sooner, usually keep their order, and need no connections. Use this on a fast network: on a link
+    /// of a few Mbit/s, later writes, broadcasts and a leave can wait seconds for those values. A key that changes more than
+    /// five times a second also costs more bytes, because the members receive every version.
+    ///
+    /// The members still fetch such values above 64 KiB a second, after a sign of congestion, without the relay route, and if
+    /// fewer than half of them have the map.
+    pub fn broadcast_large_values(&self) {
+        self.maps.broadcast_large_values();
+    }
+
     /// Returns the member's metrics in Prometheus' text format. Serve them as `text/plain; version=0.0.4`.
     ///
     /// The text includes the metrics of [`Node::figures`] and of each [election](Self::elect). Each map adds the

@@ -53,6 +53,7 @@ async fn start(network: Network, index: u32, zero: Instant) -> Member {
     let seconds = u32::try_from(zero.elapsed().as_secs()).expect("a run is short");
     options.incarnation = Some(Incarnation(1_700_000_000 + seconds));
     let cluster = Cluster::with_transport(network.bind(addr), options).expect("the member starts");
+    cluster.broadcast_large_values();
     cluster.set_tags([("role", "web")]).expect("the tag is short");
     // The first member finds no seed.
     _ = cluster.join(&(0..SEEDS).map(addr_of).collect::<Vec<_>>()).await;

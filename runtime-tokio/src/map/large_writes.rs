@@ -2,6 +2,7 @@
 //!
 //! A broadcast is prompt, keeps its order, and needs no connection. But a map has no backpressure, and the member's later
 //! broadcasts queue behind its writes. Large writes are therefore broadcast only while the network takes them easily.
+//! A narrow link shows only after the first of them has caused a delay, so the program must ask for such broadcasts.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -34,6 +35,7 @@ struct SentWrite {
 /// The large writes of all maps of a member, which share one queue.
 #[derive(Debug)]
 pub(super) struct LargeWrites {
+    pub(super) is_enabled: bool,
     limiter: LargeRumorLimiter,
     /// The broadcasts of the rounds with large writes that may lack their acks, oldest first. Acks also show the queues at relays and recipients.
     in_transit: VecDeque<SentWrite>,
@@ -46,6 +48,7 @@ impl Default for LargeWrites {
     fn default() -> Self {
         let limiter = LargeRumorLimiter::new(LEN_MAX, BYTES_PER_SECOND);
         Self {
+            is_enabled: false,
             limiter,
             in_transit: VecDeque::new(),
             paused_until: Instant::ZERO,
@@ -75,7 +78,11 @@ impl LargeWrites {
         holders: usize,
         len: usize,
     ) -> bool {
-        if !self.limiter.try_admit(now, len) || now < self.paused_until || self.is_leaving {
+        if !self.is_enabled
+            || !self.limiter.try_admit(now, len)
+            || now < self.paused_until
+            || self.is_leaving
+        {
             return false;
         }
         let earlier = self.in_transit.iter().filter(|write| write.at + BURST_TIME < now);

@@ -14,6 +14,7 @@ fn count_datagram_bytes(member: &Cluster) -> u64 {
 fn values_of_a_few_kilobytes_arrive_before_a_later_small_one() {
     simulate(0..2, async |sim| {
         let members = start_many::<4>(&sim).await;
+        members[0].broadcast_large_values();
         let maps = open_maps(&members).await;
         (0..20).try_for_each(|key| maps[0].set(&key.to_string(), [7; 2_000]))?;
         maps[0].set("largest", vec![7; 16 << 10])?;
@@ -28,6 +29,7 @@ fn values_of_a_few_kilobytes_arrive_before_a_later_small_one() {
 fn a_map_of_a_minority_does_not_send_them_to_everybody() {
     simulate(0..1, async |sim| {
         let members = start_many::<5>(&sim).await;
+        members[0].broadcast_large_values();
         let maps = open_maps(&members[..2]).await;
         let before = count_datagram_bytes(&members[0]);
         maps[0].set("key", [7; 16_000])?;
@@ -41,6 +43,7 @@ fn a_map_of_a_minority_does_not_send_them_to_everybody() {
 fn a_hot_key_builds_no_queue_on_a_narrow_link() {
     simulate(0..2, async |sim| {
         let members = start_many::<2>(&sim).await;
+        members[0].broadcast_large_values();
         let maps = open_maps(&members).await;
         sim.set_bandwidth("m00", 400_000);
         for round in 0..100 {
@@ -56,6 +59,7 @@ fn a_hot_key_builds_no_queue_on_a_narrow_link() {
 fn bursts_are_fetched_once_a_slow_member_has_acknowledged_one_late() {
     simulate(0..2, async |sim| {
         let members = start_many::<2>(&sim).await;
+        members[0].broadcast_large_values();
         let maps = open_maps(&members).await;
         sim.set_bandwidth("m01", 256_000);
         for is_broadcast in [true, false] {
@@ -64,6 +68,19 @@ fn bursts_are_fetched_once_a_slow_member_has_acknowledged_one_late() {
             sleep(15 * SECOND).await;
             assert_eq!(count_datagram_bytes(&members[0]) - before > 40_000, is_broadcast);
         }
+        Ok(())
+    });
+}
+
+#[test]
+fn large_values_are_fetched_by_default() {
+    simulate(0..1, async |sim| {
+        let members = start_many::<2>(&sim).await;
+        let maps = open_maps(&members).await;
+        let before = count_datagram_bytes(&members[0]);
+        maps[0].set("key", [7; 8_000])?;
+        sim.wait_until(SECOND, || maps[1].get("key").is_some()).await;
+        assert!(count_datagram_bytes(&members[0]) - before < 8_000);
         Ok(())
     });
 }
