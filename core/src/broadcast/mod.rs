@@ -184,10 +184,13 @@ impl Broadcast {
     }
 
     /// Extends all timeouts after a pause of the local process.
-    pub(crate) fn postpone(&mut self, lost: Duration) {
+    pub(crate) fn postpone(&mut self, now: Instant, lost: Duration) {
         self.overlay.broadcasts.postpone(lost);
         self.overlay.missing.postpone(lost);
         self.overlay.vicinity.postpone(lost);
+        if let Some(route) = &mut self.relay {
+            route.on_resumed(now);
+        }
     }
 
     /// Checks the internal invariants, and panics if one is violated.

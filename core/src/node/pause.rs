@@ -23,7 +23,7 @@ impl Node {
         }
         self.membership.postpone(&self.cx, lost);
         self.streams.postpone(lost);
-        self.broadcast.postpone(lost);
+        self.broadcast.postpone(self.cx.now, lost);
         self.direct.postpone(lost);
         if let Some(leave) = &mut self.leave {
             leave.postpone(lost);
