@@ -88,8 +88,8 @@ impl Responders {
     }
 
     pub(super) fn check(&self) {
-        assert!(self.members.len() <= RESPONDERS_MAX, "the witnesses stay within their limit");
-        assert!(self.is_collecting() || self.members.is_empty(), "a calm node has no witnesses");
+        assert!(self.members.len() <= RESPONDERS_MAX, "the responders stay within their limit");
+        assert!(self.is_collecting() || self.members.is_empty(), "a calm node has no responders");
     }
 }
 
