@@ -73,6 +73,14 @@ impl Replica {
         sync.reported.clear();
     }
 
+    /// Lets a finished synchronization expect the writes of all members that have not reported, even if they came after its end.
+    #[doc(hidden)]
+    pub fn expect_late_members(&mut self) {
+        let silent: Vec<Box<[u8]>> = self.silent_names().map(Box::from).collect();
+        self.initial_sync.has_given_up |= !silent.is_empty();
+        self.initial_sync.silent.extend(silent);
+    }
+
     /// Stops expecting the writes that a finished synchronization has given up.
     #[doc(hidden)]
     pub fn forget_missing_writes(&mut self) {

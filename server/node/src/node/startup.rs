@@ -153,6 +153,11 @@ impl Startup {
         self.pending_seeds.remove(&seed)
     }
 
+    /// Resumes the startup if a further node has appeared. Call this only while the node has never been ready.
+    pub(super) fn await_new_members(&mut self, replica: &Replica) {
+        self.is_over &= replica.silent_members() == 0;
+    }
+
     /// Checks whether startup is complete.
     pub(super) fn on_turn(&mut self, now: Instant, node: &Node, replica: &mut Replica) {
         if self.is_over {
@@ -205,6 +210,7 @@ impl Startup {
         } else if silent > 0 && replica.has_synced() {
             // The node serves reads from here on, so that one broken path does not make the node useless.
             self.has_late_members = true;
+            replica.expect_late_members();
         } else if core::mem::take(&mut self.has_late_members) && replica.is_incomplete() {
             // A late answer has shown further keys, which must be loaded like the first ones.
             replica.restart_initial_sync();
@@ -274,6 +280,20 @@ mod tests {
         let mut start = Startup::new(Instant::ZERO, [seed()], false);
         assert!(start.on_attempt_finished(seed()) && !start.on_attempt_finished(seed()));
         assert_eq!(alone(start, &node, [0, 1, 2, 3]), [(false, true); 4]);
+    }
+
+    #[test]
+    fn a_node_that_appears_before_the_catalog_is_awaited() {
+        let (mut start, node, mut replica) = (Startup::default(), node(), replica());
+        let now = Instant::ZERO + ALONE_TIMEOUT;
+        start.on_turn(now, &node, &mut replica);
+        start.await_new_members(&replica);
+        assert!(start.unready(&node, &replica).is_none());
+        replica.set_members(kv_store::Now { wall_ms: 0, steady_ms: 0 }, [&b"b"[..]]);
+        start.await_new_members(&replica);
+        start.on_turn(now, &node, &mut replica);
+        assert!(matches!(start.unready(&node, &replica), Some(Unready::SilentNodes(_))));
+        assert!(replica.is_incomplete() && !replica.is_loading());
     }
 
     #[test]
