@@ -7,13 +7,14 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use kv_store::Store;
 use kv_store::driver::{LargeRumorLimiter, is_paced};
 use rumormill::{Instant, Node, RumorId};
 
 /// Maximum length of a write that is broadcast. It has room for a value of 16 KiB with its key.
 const LEN_MAX: usize = 17 << 10;
 /// Rate of a member's large writes above which they are fetched. It also limits the burst that a later broadcast must wait for.
-pub(super) const BYTES_PER_SECOND: usize = 64 << 10;
+const BYTES_PER_SECOND: usize = 64 << 10;
 /// Time within which writes count as one burst, and so do not see each other as a queue.
 const BURST_TIME: Duration = Duration::from_millis(5);
 /// Bytes of earlier bursts that may still lack their acks. This leaves room for a steady writer on a long path.
@@ -24,6 +25,33 @@ const LATE_AFTER: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_secs(10);
 /// The pause after a late ack. It is longer, because the next burst would delay the member's broadcasts as much again.
 const PAUSE_AFTER_LATE: Duration = Duration::from_secs(60);
+
+/// This member's writes to one map since the last turn.
+#[derive(Debug, Default)]
+pub(super) struct Burst {
+    bytes: usize,
+    /// Number of this member's last write before the burst.
+    after: u64,
+}
+
+impl Burst {
+    pub(super) const fn add(&mut self, value_len: usize) {
+        self.bytes = self.bytes.saturating_add(value_len);
+    }
+
+    /// Returns the burst, and begins the next one.
+    pub(super) fn take(&mut self, store: &Store) -> Self {
+        std::mem::replace(self, Self { bytes: 0, after: store.last_write() })
+    }
+
+    /// Returns whether the members must fetch these writes in any case. A broadcast of the large ones would then only compete
+    /// with that fetch.
+    pub(super) fn needs_fetch(&self, store: &Store) -> bool {
+        // An overwritten write is not broadcast, and only a fetch closes the gap in the numbers.
+        self.bytes > BYTES_PER_SECOND
+            || self.after + (store.keys_written(self.after).count() as u64) < store.last_write()
+    }
+}
 
 #[derive(Debug)]
 struct SentWrite {

@@ -84,3 +84,40 @@ fn large_values_are_fetched_by_default() {
         Ok(())
     });
 }
+
+#[test]
+fn a_burst_that_must_be_fetched_anyway_is_not_broadcast_too() {
+    for (keys, is_broadcast) in [("ab", true), ("aa", false), ("abcdefghij", false)] {
+        simulate(0..1, async |sim| {
+            let members = start_many::<2>(&sim).await;
+            let maps = open_maps(&members).await;
+            // Writes from before the call must not count as part of the burst.
+            maps[0].set("earlier", vec![7; 100_000])?;
+            sleep(5 * SECOND).await;
+            members[0].broadcast_large_values();
+            let before = count_datagram_bytes(&members[0]);
+            keys.chars().try_for_each(|key| maps[0].set(&key.to_string(), [7; 8_000]))?;
+            sim.wait_until(SECOND, || maps[1].iter().count() == maps[0].iter().count()).await;
+            assert_eq!(count_datagram_bytes(&members[0]) - before > 8_000, is_broadcast, "{keys}");
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn a_leaver_hands_over_the_large_values_that_are_still_in_transit() {
+    simulate(0..2, async |sim| {
+        let members = start_many::<3>(&sim).await;
+        members[0].broadcast_large_values();
+        let maps = open_maps(&members).await;
+        sim.set_bandwidth("m00", 1_000_000);
+        for key in 0..6 {
+            maps[0].set(&key.to_string(), [7; 8_000])?;
+            sleep(SECOND / 500).await;
+        }
+        members[0].leave_within(MINUTE).await?;
+        sim.crash("m00").await;
+        sim.wait_until(MINUTE, || maps[1..].iter().all(|map| map.iter().count() == 6)).await;
+        Ok(())
+    });
+}
