@@ -89,14 +89,27 @@ fn has_index(sheet: Sheet<'_>) -> bool {
     is_nameless && rows.next().is_some_and(is_numbered) && rows.all(is_numbered)
 }
 
-/// Number of title rows at the top: rows with words that never occur again, and not with exactly two fields.
+/// Number of title rows at the top: labelled counts, and rows with words that never occur again and not with exactly two fields.
 pub(super) fn titles(sheet: Sheet<'_>) -> usize {
     let rows = sheet.rows().enumerate().take(TITLES_MAX);
     rows.take_while(|(at, row)| {
         let has_rows = sheet.rows().nth(at + 2).is_some();
-        has_rows && row.fields.len() != 2 && is_title(sheet, *at, row)
+        has_rows
+            && (is_labelled_count(sheet, *at, row)
+                || row.fields.len() != 2 && is_title(sheet, *at, row))
     })
     .count()
+}
+
+/// Returns whether a row such as `nodes 14` states a count. Its label would otherwise become a neighbour of node 14.
+fn is_labelled_count(sheet: Sheet<'_>, at: usize, row: &Row<'_>) -> bool {
+    const LABELS: [&str; 5] = ["nodes", "vertices", "links", "edges", "arcs"];
+    let [first, second] = &row.fields[..] else { return false };
+    [(first, second), (second, first)].into_iter().any(|(label, count)| {
+        LABELS.contains(&label.trim_end_matches(':').to_lowercase().as_str())
+            && count.parse::<usize>().is_ok()
+            && is_apart(sheet, at, std::iter::once(label.as_ref()))
+    })
 }
 
 /// Returns whether a row contains words, and shares no field with another row.

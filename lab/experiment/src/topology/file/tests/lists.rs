@@ -424,3 +424,14 @@ fn tabs_may_align_full_rows_but_never_hide_an_empty_cell() {
         );
     }
 }
+
+#[test]
+fn labelled_counts_are_headings_unless_the_label_names_a_node() {
+    for counts in ["nodes 4\n", "nodes 4\nlinks 4\n", "Vertices: 4\nEdges: 9\n", "4 nodes\n"] {
+        for ring in ["1 2\n2 3\n3 4\n4 1\n", "1 2 10\n2 3 20\n3 4 15\n4 1 30\n"] {
+            let told = told(&format!("{counts}{ring}"));
+            assert!(told.contains("4 nodes, 4 links; line 1 was taken for a heading"), "{told}");
+        }
+    }
+    assert_eq!(names("edges 1\nedges 2\n1 2\n").len(), 3);
+}
