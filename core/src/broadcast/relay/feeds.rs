@@ -88,7 +88,7 @@ pub(super) struct Feed {
     alive_at: Instant,
     /// The last time at which a piece or a heartbeat has said how far the feed is settled.
     heard_at: Instant,
-    /// The last time at which a heartbeat or a requested piece has shown that the gaps can still be filled.
+    /// The last time at which the gaps could still be filled: a heartbeat or a requested piece came, or all gaps were in flight.
     promised_at: Instant,
     /// The time at which the present repair began, and the serial at which it ends.
     repair: (Instant, u32),
@@ -417,6 +417,14 @@ impl Feeds {
 
     /// Gives up the gaps for which nothing has given hope since `then`, and forgets the feeds of departed origins.
     pub(super) fn expire(&mut self, now: Instant, then: Instant, table: &Table) {
+        // A broadcast that is still in flight cannot be requested, and the origin keeps it. Its time must not run yet, or it
+        // would be given up as soon as it is settled after a long congestion.
+        for feed in self.with_gaps().collect::<Vec<_>>() {
+            let first = self.first_missing(feed, 0);
+            if let Some(state) = self.get_mut(feed).filter(|state| first >= Some(state.settled)) {
+                state.promised_at = state.promised_at.max(state.heard_at);
+            }
+        }
         let hopeless = |(start, gap): (&Position, &Gap)| {
             let state =
                 self.get(start.feed).filter(|state| gap.since.max(state.promised_at) < then)?;
@@ -497,6 +505,20 @@ mod tests {
             feeds.on_complete(position, 1);
         }
         assert_eq!([4, 10, 20].map(|kept_from| hear(&mut feeds, 15, kept_from, 20)), [0, 3, 10]);
+    }
+
+    #[test]
+    fn the_time_for_a_repair_does_not_run_while_the_broadcast_is_in_flight() {
+        let at = |seconds: u64| Instant::from_micros(seconds * 1_000_000);
+        let mut feeds = Feeds::default();
+        feeds.note(1, 1, NOW);
+        let is_given_up = [(30, 0), (31, 1), (50, 1), (51, 1)].map(|(second, settled)| {
+            let state = feeds.get_mut(1).unwrap();
+            (state.heard_at, state.settled) = (at(second), settled);
+            feeds.expire(at(second), at(second - 20), &Table::sample(0).0);
+            feeds.is_closed(Position { feed: 1, serial: 0 })
+        });
+        assert_eq!(is_given_up, [false, false, false, true]);
     }
 
     #[test]
