@@ -183,7 +183,7 @@ impl Broadcast {
         self.window = Window::default();
     }
 
-    /// Extends all timeouts after a pause of the local process.
+    /// Extends the overlay's timeouts after a pause of the local process, and tells the relay route when the pause ended.
     pub(crate) fn postpone(&mut self, now: Instant, lost: Duration) {
         self.overlay.broadcasts.postpone(lost);
         self.overlay.missing.postpone(lost);

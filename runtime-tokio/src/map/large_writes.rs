@@ -44,8 +44,9 @@ impl Burst {
         std::mem::replace(self, Self { bytes: 0, after: store.last_write() })
     }
 
-    /// Returns whether the members must fetch these writes in any case. A broadcast of the large ones would then only compete
-    /// with that fetch.
+    /// Returns whether the members must fetch the burst's writes in any case.
+    ///
+    /// A broadcast of the large writes would then only compete with the fetch.
     pub(super) fn needs_fetch(&self, store: &Store) -> bool {
         // An overwritten write is not broadcast, and only a fetch closes the gap in the numbers.
         self.bytes > BYTES_PER_SECOND

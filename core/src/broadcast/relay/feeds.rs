@@ -417,8 +417,8 @@ impl Feeds {
 
     /// Gives up the gaps for which nothing has given hope since `then`, and forgets the feeds of departed origins.
     pub(super) fn expire(&mut self, now: Instant, then: Instant, table: &Table) {
-        // A broadcast that is still in flight cannot be requested, and the origin keeps it. Its time must not run yet, or it
-        // would be given up as soon as it is settled after a long congestion.
+        // A broadcast that is still in flight cannot be requested, and the origin keeps it. The timeout for its repair must
+        // not run yet. After a long congestion, the broadcast would otherwise be given up as soon as it is settled.
         for feed in self.with_gaps().collect::<Vec<_>>() {
             let first = self.first_missing(feed, 0);
             if let Some(state) = self.get_mut(feed).filter(|state| first >= Some(state.settled)) {

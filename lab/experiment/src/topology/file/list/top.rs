@@ -89,7 +89,8 @@ fn has_index(sheet: Sheet<'_>) -> bool {
     is_nameless && rows.next().is_some_and(is_numbered) && rows.all(is_numbered)
 }
 
-/// Number of title rows at the top: labelled counts, and rows with words that never occur again and not with exactly two fields.
+/// Number of title rows at the top. A title has words that never occur again. A row of two fields may be a link, so it
+/// is a title only if it is a labelled count.
 pub(super) fn titles(sheet: Sheet<'_>) -> usize {
     let rows = sheet.rows().enumerate().take(TITLES_MAX);
     rows.take_while(|(at, row)| {
