@@ -55,7 +55,9 @@ def measure_throughput(bench: Bench) -> list[str]:
 
 def measure_tombstones(bench: Bench) -> list[str]:
     released = Path(os.environ[RELEASE_VARIABLE]).resolve()
-    output = bench.run(ROOT / "tests/tombstone_cost.py", bench.locate("kv-demo"), "--beside", released)
+    # The script has more scenarios than the tables have columns.
+    scenarios = "control deletes expiries sessions"
+    output = bench.run(ROOT / "tests/tombstone_cost.py", bench.locate("kv-demo"), scenarios, "--beside", released)
     cells: dict[str, list[str]] = {}
     for line in output.splitlines():
         if "; " in line:
