@@ -259,7 +259,9 @@ def second_signal_ends_wait_for_disk(context: Context) -> None:
     with slow_syncs(context, node, 4_000):
         expect(node.put("/kv/last", "x").ok, "the write is refused")
         node.send_signal(signal.SIGTERM)
-        time.sleep(1.5)
+        wait_until(lambda: "leaving the cluster" in node.log(), "the leave begins", interval=0.01)
+        # This is a double Ctrl-C. Signals within 100 ms would count as one.
+        time.sleep(0.15)
         node.send_signal(signal.SIGTERM)
         expect(node.wait() == 130, "the node has waited for its disk")
 
