@@ -122,8 +122,10 @@ fn without_header(sheet: Sheet<'_>) -> Result<Raw<'_>, Found> {
         Some(raw) => (raw, Shape::Links(Certainty::Known)),
         None => {
             let shape = Shape::of(sheet, start);
-            if top::has_lone_counts(sheet, start, shape) {
-                let reason = "this number seems to count nodes or links: put a `#` before each line that is not a \
+            if top::has_lone_counts(sheet, start, shape)
+                || top::has_inexact_counts(sheet, start, shape)
+            {
+                let reason = "this line seems to count nodes or links: put a `#` before each line that is not a \
                               link, or write lists of neighbours as `1: 2 3`";
                 return Err((Some(line_of(start)), malformed(reason)));
             }

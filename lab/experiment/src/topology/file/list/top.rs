@@ -181,6 +181,26 @@ pub(super) fn has_lone_counts(sheet: Sheet<'_>, start: usize, shape: Shape) -> b
             || (start..).zip(rows()).take(counts.len()).any(is_unlinked))
 }
 
+/// Returns whether the row at `start` counts the nodes of links with weights, but not those links.
+///
+/// Some files count each link in both directions, or put the number of links first. The short row gives such a list the
+/// `shape` of a list of neighbours, so each weight would become a node.
+pub(super) fn has_inexact_counts(sheet: Sheet<'_>, start: usize, shape: Shape) -> bool {
+    let Some(first) = sheet.rows().nth(start) else { return false };
+    let [a, b] = &first.fields[..] else { return false };
+    let (Ok(a), Ok(b)) = (a.parse::<usize>(), b.parse::<usize>()) else { return false };
+    let below = || sheet.rows().skip(start + 1);
+    let width = below().next().map_or(0, |row| row.fields.len());
+    if shape != Shape::Neighbors(Certainty::Guessed) || below().any(|row| row.fields.len() != width)
+    {
+        return false;
+    }
+    let nodes: BTreeSet<_> = below().flat_map(|row| row.fields.into_iter().take(2)).collect();
+    // A true list of neighbours has only one line for each node.
+    let mut heads = BTreeSet::new();
+    [a, b].contains(&nodes.len()) && below().any(|mut row| !heads.insert(row.fields.swap_remove(0)))
+}
+
 /// Meaning of a first row with two fields that may not be a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FirstRow {
@@ -209,7 +229,13 @@ impl FirstRow {
                 // In `3 2`, `2 1`, `1 0` a path continues from line to line.
                 let goes_on = others[0].ends[0] == link.ends[1];
                 let is_evident = others.len() >= LINKS_MIN && !goes_on;
-                if a == nodes && comes_again != [true, true] && are_links(b) && is_evident {
+                // Some files count each link in both directions. In a small tree, such a number could also be a leaf.
+                let is_doubled = b == 2 * others.len() && others.len() >= nodes && !comes_again[1];
+                if a == nodes
+                    && comes_again != [true, true]
+                    && (is_doubled || are_links(b))
+                    && is_evident
+                {
                     return Some(Self::Counts);
                 }
                 // Nodes without links may be included in the count, and some programs write the number of links first.

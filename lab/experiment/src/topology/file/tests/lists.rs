@@ -320,6 +320,7 @@ fn counts_in_the_first_row_are_reported_even_for_few_links() {
     for (text, expected) in [
         ("3 2\n0 1\n1 2\n", "3 nodes, 2 links"),
         ("4 3\n0 1\n1 2\n2 3\n", "4 nodes, 3 links"),
+        ("4 8\n1 2\n2 3\n3 4\n4 1\n", "4 nodes, 4 links"),
         ("3 2\n0 1 0.5\n1 2 7\n", "3 nodes, 2 links"),
         ("2 1\n0 1 5ms\n", "2 nodes, 1 link"),
         ("3 3\n0 1 5\n0 2 7\n1 2 9\n", "3 nodes, 3 links"),
@@ -397,6 +398,18 @@ fn counts_on_lines_of_their_own_are_refused_with_a_hint_that_works() {
         let mended = format!("#{}\n{list}#{end}", counts.trim().replace('\n', "\n#"));
         assert_eq!((names(&mended).len(), links(&mended).len()), (4, list.lines().count()));
     }
+}
+
+#[test]
+fn inexact_counts_above_links_with_weights_are_refused_with_a_hint_that_works() {
+    let list = "1 2 10\n1 3 2\n2 3 20\n3 4 15\n4 5 3\n5 1 30\n";
+    for counts in ["5 12", "5 7", "6 5"] {
+        let error = refusal(&format!("{counts}\n{list}"));
+        assert!(error.starts_with("links.txt:1: ") && error.contains("put a `#`"), "{error}");
+        assert_eq!(names(&format!("#{counts}\n{list}")).len(), 5);
+    }
+    // The first line of a list of neighbours can match the number of nodes by chance.
+    assert_eq!(links("3 1\n1 2 4\n2 5 6\n").len(), 5);
 }
 
 #[test]
