@@ -1,6 +1,6 @@
 //! The result of a comparison on one screen: the table, and the verdict on one pair of rows for each effect.
 
-use kv_config::table::HEIGHT;
+use kv_config::table::{HEIGHT, WIDTH};
 
 use super::text::{TRUSTED_RUNS_MIN, percent};
 use super::{Comparison, Difference, Effect, Failure, Gain, Verdict};
@@ -60,9 +60,14 @@ impl Comparison {
 
     /// Returns the legend's warnings in short, because the table would mislead without them.
     fn caveats(&self) -> Option<String> {
+        let misses = self.miss_remark();
         let caveats = [
             (self.setup.repeats < TRUSTED_RUNS_MIN).then_some("So few runs can miss rare events."),
-            self.miss_remark().and(Some("Some broadcasts missed a node.")),
+            misses.as_deref().map(|remark| match remark.len() <= WIDTH {
+                true => remark.trim_start(),
+                // The names of several rows would not fit the screen.
+                false => "Some broadcasts missed a node.",
+            }),
             self.machine_remark().and(Some("The times include this machine's own delays.")),
             self.omission_remark(),
         ];

@@ -205,7 +205,7 @@ fn a_rare_miss_is_a_remark_and_is_never_rounded_to_all_nodes() {
     assert!(rare.contains(" kB\n") && !rare.contains("reaches"), "{rare}");
     assert!(rare.contains("\"random members, at once\" reached 99.9 %."), "{rare}");
     assert!(rare.contains("So few runs can miss a rare event"), "{rare}");
-    check_brief_text(&comparison, &["Some broadcasts missed a node."]);
+    check_brief_text(&comparison, &["missed a node: \"random members, at once\" reached 99.9 %."]);
     let steady = text(&mut comparison, [99.98; 3]);
     assert!(steady.contains("reaches 100 % of the nodes instead of 99.9 %;"), "{steady}");
     let many = text(&mut comparison, [90.0; 3]);
