@@ -156,9 +156,10 @@ pub enum EdgeListProblem {
     /// The network is not connected.
     #[error(
         "there is no path from `{}` to `{}`: add links until all nodes are connected, or use the largest part with \
-         --largest-part",
+         --largest-part{}",
         escape(first),
-        escape(apart)
+        escape(apart),
+        counts_hint([first, apart])
     )]
     Apart {
         /// Name of the first node.
@@ -166,6 +167,17 @@ pub enum EdgeListProblem {
         /// Name of a node without a path to the first one.
         apart: String,
     },
+}
+
+/// Returns a further hint if one of these disconnected nodes is a number, which may be a count above the links.
+///
+/// `--largest-part` is the wrong remedy for such a count, which can also have turned the weights into nodes.
+fn counts_hint(names: [&str; 2]) -> &'static str {
+    if names.iter().any(|name| name.parse::<usize>().is_ok()) {
+        "; but if a line at the top counts nodes or links, put a `#` before it instead"
+    } else {
+        ""
+    }
 }
 
 /// An error with its line number.

@@ -413,6 +413,15 @@ fn inexact_counts_above_links_with_weights_are_refused_with_a_hint_that_works() 
 }
 
 #[test]
+fn counts_that_pass_for_an_unlinked_node_get_a_hint_that_works() {
+    for (counts, list) in [("4", "0 1 2\n1 0 2 3\n2 0 1\n3 1\n"), ("4 5", "0 1\n1 2\n2 3\n")] {
+        let error = refusal(&format!("{counts}\n{list}"));
+        assert!(error.contains("there is no path") && error.contains("put a `#`"), "{error}");
+        assert_eq!(names(&format!("#{counts}\n{list}")).len(), 4);
+    }
+}
+
+#[test]
 fn a_list_of_neighbours_may_begin_with_single_nodes() {
     for text in [
         "3\n2\n0 1 2\n1 2 3\n",

@@ -134,9 +134,15 @@ fn every_mistake_names_its_line_and_its_fix() {
             "links.txt: `2` is linked to itself, and there is no other link: write two nodes per line",
         ),
         (
+            "a b\nc d\n",
+            "links.txt: there is no path from `a` to `c`: add links until all nodes are connected, \
+             or use the largest part with --largest-part",
+        ),
+        (
             "1 2\n3 4\n",
             "links.txt: there is no path from `1` to `3`: add links until all nodes are connected, \
-             or use the largest part with --largest-part",
+             or use the largest part with --largest-part; \
+             but if a line at the top counts nodes or links, put a `#` before it instead",
         ),
         (&format!("a {long}"), "links.txt:1: a name of 256 bytes: use 255 at most"),
         (
