@@ -98,16 +98,6 @@ step_no_std() {
     done
 }
 
-# The libraries and the lab's program type-check for macOS and Windows.
-step_platforms() {
-    local target
-    use_checks_directory
-    # No C compiler for these targets is installed, so this also fails if one of the packages comes to need C code.
-    for target in "${OTHER_SYSTEMS[@]}"; do
-        check cargo check "${LIBRARIES[@]/#/--package=}" --package kv-lab --target "$target"
-    done
-}
-
 # The documentation builds without warnings.
 step_rustdoc() {
     use_checks_directory

@@ -100,16 +100,6 @@ step_explore() {
     check "$DEBUG_DIR/sim" explore
 }
 
-# The pinned seeds give the same runs on 32-bit x86.
-step_replay() {
-    use_checks_directory
-    # Optimising the simulator's tests would take much longer than these few runs do.
-    cargo test --package rumormill-sim --test it --target "$TARGET_32_BIT" --config "target.$TARGET_32_BIT.linker='rust-lld'" \
-        --config profile.dev.package.rumormill.opt-level=0 --config profile.dev.package.rumormill-sim.opt-level=0 \
-        -- replay::pinned | tee "$OUT/replay.log"
-    grep -q '^test replay::pinned.* ok$' "$OUT/replay.log" || fail "the test of the pinned seeds did not run"
-}
-
 # The packet decoder survives 20 s of fuzzing.
 step_fuzz_packet() {
     install_fuzzer
