@@ -382,8 +382,9 @@ impl Cluster {
     /// Lets this member's [maps](Self::map) broadcast values of up to about 16 KiB, instead of 1 KiB. Call it before you write.
     ///
     /// Such values then arrive sooner, usually keep their order, and need no connections. Use this on a fast network: on a link
-    /// of a few Mbit/s, later writes, broadcasts and a leave can wait seconds for those values. A key that changes more than
-    /// five times a second also costs more bytes, because the members receive every version.
+    /// of a few Mbit/s, later writes, broadcasts and a leave can wait seconds for those values, and a crash or a leave that
+    /// runs out of time loses more writes. A key that changes more than five times a second also costs more bytes, because
+    /// the members receive every version.
     ///
     /// The members still fetch such values above 64 KiB a second, after a sign of congestion, without the relay route, and if
     /// fewer than half of them have the map.
