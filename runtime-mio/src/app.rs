@@ -170,7 +170,7 @@ impl Ctl<'_> {
         self.0.set_delay(key, to, delay);
     }
 
-    /// Replaces the peers that the application has saved. A guessed address does not leave their network for a joiner.
+    /// Replaces the saved peers that the node has not met yet. A guessed address leaves their network only for the default route.
     #[doc(hidden)]
     pub fn set_saved_peers(&mut self, key: NodeKey, saved: Vec<SocketAddr>) {
         self.0.get_mut(key).guess.saved_peers = saved;

@@ -23,7 +23,7 @@ const ACCEPTED_MAX: usize = 32;
 pub struct AddressGuess {
     /// The wildcard address on which the node listens, or `None` if the advertised address was given.
     bound: Option<IpAddr>,
-    /// The peers of an earlier run, which only the application remembers.
+    /// The peers of an earlier run that the node has not met yet, which only the application remembers.
     pub(crate) saved_peers: Vec<SocketAddr>,
     /// The source of each recent incoming connection and the address that it has dialled, the latest first.
     accepted: VecDeque<(SocketAddr, IpAddr)>,
@@ -151,11 +151,14 @@ impl AddressGuess {
                 && source_towards(peer.ip()) != Some(ip)
                 && !is_local_visitor(peer, node)
         };
-        let mut known: Vec<_> =
-            node.remembered_addrs().chain(self.saved_peers.iter().copied()).collect();
-        // A member that has left may be restarting. But it may also have been a guest, so it cannot keep the node from
-        // returning to the default route.
-        if own_address(bound) != Some(ip) {
+        let mut known: Vec<_> = node.remembered_addrs().collect();
+        // A saved peer, or a member that has left, may be restarting. But the whole cluster may have moved to another network,
+        // or the member may have been a guest. So neither can keep the node from returning to the default route.
+        if own_address(bound) == Some(ip) {
+            // The application joins its saved peers once, so they are among the seeds at first.
+            known.retain(|peer| !self.saved_peers.contains(peer));
+        } else {
+            known.extend(&self.saved_peers);
             known.extend(
                 node.members().filter(|it| it.state == MemberState::Left).map(|it| it.addr),
             );

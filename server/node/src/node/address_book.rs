@@ -83,6 +83,12 @@ struct AddressBookEntry {
     sought_at: Option<Instant>,
 }
 
+impl AddressBookEntry {
+    fn is_unmet(&self) -> bool {
+        self.sought_at.is_some() && self.kind != EntryKind::Departed
+    }
+}
+
 impl AddressBook {
     /// Reads the address book of the last run. `saved` is empty if there is none.
     pub(super) fn restore(now: Instant, saved: Bytes) -> Self {
@@ -135,18 +141,12 @@ impl AddressBook {
 
     /// Iterates over the members of the last run that have not left, and that the node has not met in this run.
     pub(super) fn unmet(&self) -> impl Iterator<Item = &NodeName> {
-        self.entries
-            .iter()
-            .filter(|(_, entry)| entry.sought_at.is_some() && entry.kind != EntryKind::Departed)
-            .map(|(name, _)| name)
+        self.entries.iter().filter(|(_, entry)| entry.is_unmet()).map(|(name, _)| name)
     }
 
-    /// Iterates over the addresses of the saved members that have not left.
-    pub(super) fn addrs(&self) -> impl Iterator<Item = SocketAddr> {
-        self.entries
-            .values()
-            .filter(|entry| entry.kind != EntryKind::Departed)
-            .map(|entry| entry.addr)
+    /// Iterates over the addresses of the [unmet](Self::unmet) members.
+    pub(super) fn unmet_addrs(&self) -> impl Iterator<Item = SocketAddr> {
+        self.entries.values().filter(|entry| entry.is_unmet()).map(|entry| entry.addr)
     }
 
     /// Drops an absent member. Returns whether the address book had such a member.
