@@ -23,7 +23,7 @@ const ACCEPTED_MAX: usize = 32;
 pub struct AddressGuess {
     /// The wildcard address on which the node listens, or `None` if the advertised address was given.
     bound: Option<IpAddr>,
-    /// The peers of an earlier run that the node has not met yet, which only the application remembers.
+    /// The peers of an earlier run that the node has not met yet, without its configured seeds. Only the application knows them.
     pub(crate) saved_peers: Vec<SocketAddr>,
     /// The source of each recent incoming connection and the address that it has dialled, the latest first.
     accepted: VecDeque<(SocketAddr, IpAddr)>,

@@ -135,7 +135,7 @@ impl App for AppSlot {
         ctl.call(*key, |node, now| app.begin_turn(node, real_time(now)));
         // Only a lone node changes its address for a joiner.
         if ctl.node(*key).live_members() == 1 {
-            ctl.set_saved_peers(*key, app.address_book.unmet_addrs().collect());
+            ctl.set_saved_peers(*key, app.saved_peers());
         }
         if let Some((clients, store)) = app.lend_store(real_time(ctl.now())) {
             clients.serve(ctl, *key, store);

@@ -148,6 +148,11 @@ impl Startup {
         self.resolution = resolution;
     }
 
+    /// Iterates over the addresses whose first join attempt has not ended.
+    pub(super) fn pending_seeds(&self) -> impl Iterator<Item = SocketAddr> {
+        self.pending_seeds.iter().copied()
+    }
+
     /// Records that a join attempt succeeded or failed. Returns whether it was the first attempt for this seed.
     pub(super) fn on_attempt_finished(&mut self, seed: SocketAddr) -> bool {
         self.pending_seeds.remove(&seed)
