@@ -3,7 +3,7 @@
 //!
 //! A node sends the status of its store only to the members that it lists. So that status is also the proof of acceptance.
 
-use std::collections::HashSet;
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -52,7 +52,7 @@ impl Resolution {
 pub(super) struct Startup {
     began: Instant,
     /// Seeds whose first join attempt has neither succeeded nor failed.
-    pending_seeds: HashSet<SocketAddr>,
+    pending_seeds: BTreeSet<SocketAddr>,
     resolution: Resolution,
     /// The nodes that this node listed last, if it has joined through its seeds and none of those nodes has answered.
     unanswered: Vec<NodeName>,
