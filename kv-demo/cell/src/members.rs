@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use kv_config::member_role::{DAMAGE, LOST_CELL, SERVED_CELL};
+use kv_config::member_role::{LOST_CELL, SERVED_CELL};
 use kv_config::terminal::escape;
-use rumormill_coord::cell::Health;
 use rumormill_lock::ClientError;
 use rumormill_lock::blocking::Client;
 use serde::Deserialize;
@@ -61,20 +60,6 @@ impl Members {
         Ok(Self { own, all })
     }
 
-    /// The damage that the live server with this id announces. It stands in for the health that servers of
-    /// earlier versions do not list.
-    pub(crate) fn damage(&self, id: &str) -> Option<Health> {
-        let is_that_server = |member: &&Member| {
-            member.status == ALIVE && member.tags.get(ID).is_some_and(|other| other == id)
-        };
-        match self.all.iter().find(is_that_server)?.tags.get(DAMAGE)?.as_str() {
-            "full-disk" => Some(Health::DiskFull),
-            "stalled-disk" => Some(Health::DiskStalled),
-            "lost-entries" => Some(Health::Restoring),
-            _ => None,
-        }
-    }
-
     /// A warning if servers of another cell are there: two cells give out the same locks. Empty if there are none.
     pub(crate) fn warning(&self) -> String {
         let is_other = |member: &&Member| {
@@ -119,20 +104,5 @@ mod tests {
         let all = vec![member("c\u{1b}[2J", 1, &[(SERVED_CELL, "y")])];
         let warning = Members { own, all }.warning();
         assert!(warning.contains("another cell runs") && !warning.contains('\u{1b}'), "{warning}");
-    }
-
-    #[test]
-    fn only_live_servers_report_damage() {
-        let full = [(ID, "1f"), (DAMAGE, "full-disk")];
-        let all = vec![member("a", 4, &full), member("b", 1, &[(ID, "2"), (DAMAGE, "later")])];
-        let mut members = Members { own: Member::default(), all };
-        assert_eq!(members.damage("1f"), None);
-        assert_eq!(
-            members.damage("2"),
-            None,
-            "a newer program may report what this one does not know"
-        );
-        members.all.push(member("a", 1, &full));
-        assert_eq!(members.damage("1f"), Some(Health::DiskFull));
     }
 }

@@ -114,7 +114,7 @@ fn read_servers(text: &str) -> Result<Vec<Server>, ClientError> {
         leads: is(&server["Leader"]),
         votes: is(&server["Voter"]),
         is_alive: is(&server["Alive"]),
-        // Servers of earlier versions do not list the health.
+        // A later release may list a state that this release does not know.
         health: match server["Health"].as_str().and_then(Health::from_name) {
             Some(health) => health,
             None if is(&server["Alive"]) => Health::Healthy,

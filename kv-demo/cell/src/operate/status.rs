@@ -60,14 +60,11 @@ fn write_servers(
     format: Format,
     out: &mut dyn Write,
 ) -> Result<bool, OperateError> {
-    let (mut servers, has_leader) = match list {
+    let (servers, has_leader) = match list {
         ServerList::Agreed(servers) => (servers, true),
         ServerList::Leaderless(servers) => (servers, false),
     };
     let members = Members::fetch(client, |id| servers.iter().any(|server| server.id == id))?;
-    for server in servers.iter_mut().filter(|server| server.health == Health::Healthy) {
-        server.health = members.damage(&server.id).unwrap_or(Health::Healthy);
-    }
     let role = |server: &Server| match (server.health, server.leads, server.votes) {
         (Health::Unreachable, ..) => "dead",
         (_, true, _) => "leads",
