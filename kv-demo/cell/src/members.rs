@@ -2,16 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use kv_config::member_role::{LOST_CELL, SERVED_CELL};
 use kv_config::terminal::escape;
+use rumormill_host::cell_tags::{ID, LOST_CELL, SERVED_CELL};
 use rumormill_lock::ClientError;
 use rumormill_lock::blocking::Client;
 use serde::Deserialize;
 
 use crate::redis_stats::parse;
 
-/// Tag with the id of a server.
-const ID: &str = "coord";
 /// The status of a member that is alive, as in Serf.
 const ALIVE: u8 = 1;
 

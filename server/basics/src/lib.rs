@@ -5,6 +5,7 @@
 //!
 //! | module | content |
 //! |---|---|
+//! | [`cell_tags`] | names of the gossip tags of a cell's servers |
 //! | [`directory`] | durable changes of directories |
 //! | [`duration`] | durations in Go's format |
 //! | [`escape`] | escaping of untrusted text |
@@ -12,6 +13,7 @@
 //! | [`password`] | passwords and tokens |
 //! | [`refusal_code`] | codes of HTTP errors |
 
+pub mod cell_tags;
 pub mod directory;
 pub mod duration;
 pub mod escape;

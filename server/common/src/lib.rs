@@ -45,4 +45,4 @@ pub mod tls;
 pub mod uptime;
 pub mod watermark;
 
-pub use rumormill_basics::{duration, escape, file_limit, refusal_code};
+pub use rumormill_basics::{cell_tags, duration, escape, file_limit, refusal_code};

@@ -4,6 +4,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use rumormill::{Member, Node};
+pub use rumormill_basics::cell_tags::{
+    DAMAGE, HEALTH, HTTP, LOST_CELL, PORT as CELL, ROTATES_KEYS, SERVED_CELL,
+};
+use rumormill_basics::cell_tags::{EXPECT, ID, IDLE, MAX_LEVEL, MEMORY, REDIS, SILENT, WAN_PORT};
 
 use crate::tag::Tags;
 
@@ -11,28 +15,10 @@ use crate::tag::Tags;
 pub const OTHERS: [&str; 2] = [CHAT, CELL];
 /// Tag of chats.
 const CHAT: &str = "chat";
-/// Tag of the servers in a WAN pool.
-const WAN_SERVER: &str = "coord-wan-port";
-/// Tag of a server of a cell that can change its keys while it runs. A server that another program embeds may lack it.
-pub const ROTATES_KEYS: &str = "coord-keys";
-/// Tag of servers of a cell.
-pub const CELL: &str = "coord-port";
-/// Tag with the id of the cell, once the server has joined one.
-pub const SERVED_CELL: &str = "coord-cell";
-/// Tag with the id of the lost cell from which `kv-demo cell recover` created the server's cell.
-pub const LOST_CELL: &str = "coord-lost-cell";
-/// Tag of a server of a cell whose disk is full (`full-disk`) or has lost data (`lost-entries`).
-pub const DAMAGE: &str = "coord-damage";
-/// Tag with a server's health.
-pub const HEALTH: &str = "coord-health";
-/// Tag with the address of a server's HTTP API.
-pub const HTTP: &str = "coord-http";
 /// Tag of a node that takes part in an election.
 pub const ELECTION: &str = "election";
 /// Tag of a voter that waits for the other voters, because its stored vote may be outdated.
 pub const RECOVERING: &str = "election-recovering";
-/// Tag with the address of a server's Redis port.
-const REDIS: &str = "coord-redis";
 
 /// The tags by which Rumormill's own parts find each other. The status page has the same list, in `cards.js`.
 const INTERNAL_TAGS: [&str; 18] = [
@@ -41,13 +27,13 @@ const INTERNAL_TAGS: [&str; 18] = [
     "chat-order",
     CELL,
     DAMAGE,
-    "coord-expect",
+    EXPECT,
     HEALTH,
     HTTP,
-    "coord-idle",
-    "coord-level",
-    "coord-memory",
-    "coord-silent",
+    IDLE,
+    MAX_LEVEL,
+    MEMORY,
+    SILENT,
     ELECTION,
     LOST_CELL,
     RECOVERING,
@@ -55,14 +41,12 @@ const INTERNAL_TAGS: [&str; 18] = [
     ROTATES_KEYS,
     SERVED_CELL,
 ];
-/// Tag with the id of a server of a cell. On any other member, a tag of this name is the user's.
-const SERVER_ID: &str = "coord";
 
 /// Returns the tags that a user has given to a member, without those by which Rumormill's own parts find each other.
 #[must_use]
 pub fn user_tags(tags: &Tags) -> Tags {
     let is_internal =
-        |key: &str| INTERNAL_TAGS.contains(&key) || key == SERVER_ID && tags.contains_key(CELL);
+        |key: &str| INTERNAL_TAGS.contains(&key) || key == ID && tags.contains_key(CELL);
     let mut own = tags.clone();
     own.retain(|key, _| !is_internal(key));
     own
@@ -77,7 +61,7 @@ pub fn is_server_of_cell(member: &Member<'_>) -> bool {
 /// Whether a member is known to keep the keys with which it started: a chat, or a server without [`ROTATES_KEYS`].
 pub(crate) fn has_fixed_keys(member: &Member<'_>) -> bool {
     let has = |tag| member.tag(tag).is_some();
-    has(CHAT) || (has(CELL) || has(WAN_SERVER)) && !has(ROTATES_KEYS)
+    has(CHAT) || (has(CELL) || has(WAN_PORT)) && !has(ROTATES_KEYS)
 }
 
 /// Finds the Redis port of a server of a cell among the members.

@@ -14,6 +14,10 @@ use bytes::Bytes;
 use rumormill::wire::META_LEN_MAX;
 use rumormill::wire::tags::write_tags;
 use rumormill::{BootEpoch, EventKind, Member, MemberState, NodeName, Sender};
+use rumormill_host::cell_tags::{
+    DAMAGE, EXPECT, HEALTH, HTTP, ID, LOST_CELL, MAX_LEVEL, MEMORY, PORT, REDIS, SERVED_CELL,
+    SILENT,
+};
 use rumormill_host::throttle::Throttle;
 use rumormill_host::uptime;
 use rumormill_redis::data::Memory;
@@ -59,35 +63,12 @@ pub(super) struct ServerAdvert {
     pub(super) has_seeds: bool,
 }
 
-/// Tag with the server's ID. Tag names are kept short, because all tags of a member must fit into 512 bytes.
-const ID: &str = "coord";
-const PORT: &str = "coord-port";
-const EXPECT: &str = "coord-expect";
-const CELL: &str = "coord-cell";
-/// Tag with the ID of the lost cell that this cell replaces. It makes nodes switch over from the lost cell.
-const LOST_CELL: &str = "coord-lost-cell";
-/// Tag with the highest version (*level*) of the log format that the server can read. A missing tag means level 0.
-const MAX_LEVEL: &str = "coord-level";
-/// Tag with the IDs of the voters that do not respond. Only the leader publishes it, as only the leader can tell.
-const SILENT: &str = "coord-silent";
-/// Tag with the name of the server's [`Health`]. Its presence also shows that the server answers queries about its log.
-const HEALTH: &str = "coord-health";
-/// Tag that reports a disk problem. Nodes and `doctor` read it, whereas servers read [`HEALTH`].
-const DAMAGE: &str = "coord-damage";
 /// The values of [`DAMAGE`].
 const DAMAGES: [(Health, &str); 3] = [
     (Health::DiskFull, "full-disk"),
     (Health::DiskStalled, "stalled-disk"),
     (Health::Restoring, "lost-entries"),
 ];
-/// Tag with the address of a server's HTTP API.
-pub const HTTP: &str = "coord-http";
-
-/// Tag with the address of a server's Redis port.
-pub const REDIS: &str = "coord-redis";
-
-/// Tag with the memory limit in bytes and the eviction policy, unless both are the defaults.
-const MEMORY: &str = "coord-memory";
 
 impl ServerAdvert {
     /// Checks that the tags of a healthy server fit. Nodes cannot find a cell whose servers cannot announce it.
@@ -112,7 +93,7 @@ impl ServerAdvert {
         add(EXPECT, self.expect.to_string());
         add(MAX_LEVEL, LEVEL.to_string());
         if let Some(cell) = cell {
-            add(CELL, format!("{cell:x}"));
+            add(SERVED_CELL, format!("{cell:x}"));
             if let Some(lost) = self.lost_cell {
                 add(LOST_CELL, format!("{lost:x}"));
             }
@@ -191,7 +172,7 @@ fn parse_server(member: &Member<'_>) -> Option<(ServerId, DiscoveredServer, Sock
         name: Bytes::copy_from_slice(member.name.as_bytes()),
         is_alive: member.state.is_live(),
         has_left: member.state == MemberState::Left,
-        cell: member.tag(CELL).and_then(|cell| u128::from_str_radix(cell, 16).ok()),
+        cell: member.tag(SERVED_CELL).and_then(|cell| u128::from_str_radix(cell, 16).ok()),
         expect: member.tag(EXPECT)?.parse().ok()?,
         level: member.tag(MAX_LEVEL).and_then(|level| level.parse().ok()).unwrap_or_default(),
         health: announced_health(member),

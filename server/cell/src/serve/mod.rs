@@ -46,6 +46,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use rumormill::{Instant, NameError};
+pub use rumormill_host::cell_tags::{HTTP, REDIS};
 use rumormill_mio::{entropy, wall_clock};
 pub use rumormill_redis::data::NoPolicy;
 pub use rumormill_redis::data::{Memory, Policy, UnknownPolicy};
@@ -59,7 +60,6 @@ use self::driver::Driver;
 use self::gossip::ServerAdvert;
 #[doc(hidden)]
 pub use self::gossip::check_tags;
-pub use self::gossip::{HTTP, REDIS};
 pub(crate) use self::gossip::{memory_limits, peer_addresses, redis_addresses};
 pub(crate) use self::handle::batch_reply;
 #[doc(hidden)]

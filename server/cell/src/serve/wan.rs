@@ -7,6 +7,7 @@ use core::time::Duration;
 use std::net::SocketAddr;
 
 use rumormill::{Member, MemberState, NodeName};
+use rumormill_host::cell_tags::{IDLE, ROTATES_KEYS, WAN_PORT};
 pub use rumormill_lock::{Datacenter, NoDatacenter};
 use rumormill_tokio::{Cluster, NodeOptions};
 use tokio::net::TcpListener;
@@ -20,12 +21,6 @@ use crate::cell::request::Freshness;
 
 /// Tag with a member's datacentre.
 const DATACENTER: &str = "dc";
-/// Tag with the port that accepts forwarded requests. The IP address is the same as for gossip.
-const PORT: &str = "coord-wan-port";
-/// Tag that is present while a server knows no leader. Requests then go to other servers of its datacentre if possible.
-const IDLE: &str = "coord-idle";
-/// Tag that shows that a server supports key rotation without a restart.
-const ROTATES_KEYS: &str = "coord-keys";
 /// Interval at which a server checks whether it knows a leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -81,7 +76,8 @@ impl Wan {
         let (listener, peer_addr) =
             bound.map_err(|(addr, source)| ServeError::WanPeers { addr, source })?;
         let port = peer_addr.port().to_string();
-        let tags = [(DATACENTER, datacenter_name), (PORT, port), (ROTATES_KEYS, "1".to_owned())];
+        let tags =
+            [(DATACENTER, datacenter_name), (WAN_PORT, port), (ROTATES_KEYS, "1".to_owned())];
         set_tags(&cluster, &tags, true);
         tokio::spawn(announce_leaderless(cluster.clone(), server.downgrade(), tags));
         // Skip `join` if there are no addresses. It would log that no seed was given, which would be misleading if the
@@ -206,7 +202,7 @@ impl Pool {
 fn parse_server(member: &Member<'_>, rtt: Option<Duration>) -> Option<WanServer> {
     Some(WanServer {
         datacenter: member.tag(DATACENTER)?.parse().ok()?,
-        addr: SocketAddr::new(member.addr.ip(), member.tag(PORT)?.parse().ok()?),
+        addr: SocketAddr::new(member.addr.ip(), member.tag(WAN_PORT)?.parse().ok()?),
         is_live: member.state.is_live(),
         is_idle: member.tag(IDLE).is_some(),
         rtt,

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use rumormill::wire::{META_LEN_MAX, tags};
+use rumormill_basics::cell_tags::{MAX_LEVEL, SILENT};
 
 use super::evidence::Evidence;
 use super::servers::{CellReport, CellServer};
@@ -11,10 +12,6 @@ use crate::answers::{MemberView, MembersView};
 use crate::member_role::{DAMAGE, HEALTH, HTTP, SERVED_CELL, cells, name_cells};
 use crate::membership::problems::{Problem, advise_raft_ports, raft_addr};
 
-/// Tag with the highest level of the log that a server can read.
-const LEVEL: &str = "coord-level";
-/// Tag in which a leader lists the voters that do not respond.
-const SILENT: &str = "coord-silent";
 /// Number of bytes by which a server's tags grow when it announces a sick disk and three silent voters.
 const FAULT_TAGS_LEN: usize = 100;
 /// Smallest number of voters that can tolerate a failure. Smaller cells have no tolerance by design.
@@ -171,7 +168,7 @@ fn disk_finding(name: &str, damage: &str) -> Problem {
 /// two releases with the same level count as one.
 fn version_finding(view: &MembersView) -> Option<Problem> {
     let servers = || live_members(view).filter(|member| member.tags.contains_key(SERVED_CELL));
-    let level = |member: &MemberView| member.tags.get(LEVEL)?.parse::<u64>().ok();
+    let level = |member: &MemberView| member.tags.get(MAX_LEVEL)?.parse::<u64>().ok();
     let newest = servers().map(level).max()?;
     let older = servers().filter(|member| level(member) < newest);
     let older: Vec<&str> = older.map(|member| &*member.name).collect();

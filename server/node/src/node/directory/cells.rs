@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use kv_catalog::{Catalog, Host};
-use kv_config::member_role::{DAMAGE, LOST_CELL, SERVED_CELL, cells, name_cells};
+use kv_config::member_role::{DAMAGE, HEALTH, HTTP, LOST_CELL, SERVED_CELL, cells, name_cells};
 use rumormill::Node;
 use thiserror::Error;
 use tokio::time::Instant;
@@ -25,11 +25,8 @@ pub(crate) use self::tickets::IssuedTicket;
 use self::tickets::Tickets;
 use crate::node::named_cell::NamedAddr;
 
-/// Tag with the HTTP address of a cell's server, after [`HTTPS`] if the server has TLS.
-const HTTP: &str = "coord-http";
+/// Prefix of the address in the tag [`HTTP`] if the server has TLS.
 const HTTPS: &str = "https://";
-/// Tag with the health that a cell's server announces. Servers of earlier versions announce only [`DAMAGE`].
-const HEALTH: &str = "coord-health";
 
 /// Time to live of a server's cached status.
 const STATUS_VALID_FOR: Duration = Duration::from_secs(1);
