@@ -16,7 +16,7 @@
 //! | 7 DIGEST | 1 = answer, 2 = whole | tree, short id | 9 |
 //! | 8 PULL | 1 = later | short id | 8 |
 //!
-//! A tree is identified by a number below [`TREES`]. In an entry with a short id, it may also be [`HUB_TREE`].
+//! A tree is identified by a number below [`TREES`].
 //!
 //! IHAVE, PRUNE and GRAFT come from Plumtree (Leitão, Pereira, Rodrigues 2007 §3), and IDONTWANT from gossipsub 1.2.
 //! DIGEST and PULL implement anti-entropy (Demers et al. 1987 §1.3).
@@ -39,10 +39,6 @@ use super::{DecodeError, Full, Reader, Sink};
 
 /// Maximum number of trees in a cluster; part of our wire format.
 pub const TREES: u8 = 64;
-
-/// The tree number with which release 0.1.3 marks a rumour that travels through its *hubs* (forwarding members). This
-/// release has no hubs, and treats the number as tree 0.
-pub const HUB_TREE: u8 = TREES;
 
 /// Flag of IHAVE and DIGEST: the recipient should reply with the rumours that it has.
 const ANSWER: u8 = 1;
@@ -172,17 +168,11 @@ impl Entry for u8 {
     }
 }
 
-/// Reads the tree number of an entry that has a short id. Unlike in PRUNE, `HUB_TREE` is allowed here.
-fn read_rumor_tree(reader: &mut Reader<'_>) -> Result<u8, DecodeError> {
-    let tree = reader.u8("tree")?;
-    if tree <= HUB_TREE { Ok(tree) } else { Err(DecodeError::OutOfRange { what: "tree" }) }
-}
-
 impl Entry for Announced {
     const LEN: usize = 10;
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let (id, tree) = (u64::read(reader)?, read_rumor_tree(reader)?);
+        let (id, tree) = (u64::read(reader)?, u8::read(reader)?);
         Ok(Self { id, tree, hold_ms: reader.u8("hold time")? })
     }
 
@@ -196,7 +186,7 @@ impl Entry for Branch {
     const LEN: usize = 9;
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let tree = read_rumor_tree(reader)?;
+        let tree = u8::read(reader)?;
         Ok(Self { tree, id: u64::read(reader)? })
     }
 
@@ -405,7 +395,7 @@ mod tests {
         let out_of_range = Err(DecodeError::OutOfRange { what: "tree" });
         assert_eq!(Control::decode(4, 0, &[TREES - 1, TREES]), out_of_range);
         for kind in [3, 7] {
-            let branch = [HUB_TREE + 1, 0, 0, 0, 0, 0, 0, 0, 0];
+            let branch = [TREES, 0, 0, 0, 0, 0, 0, 0, 0];
             assert_eq!(Control::decode(kind, 0, &branch), out_of_range);
         }
     }

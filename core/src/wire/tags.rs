@@ -42,13 +42,6 @@ use crate::identity::BootEpoch;
 /// The key of our tag.
 pub const KEY: &[u8] = b"rm";
 
-/// Capability of a member of release 0.1.3 that sends broadcasts through a *hub* (a forwarding member). This release
-/// has no hubs, and never sets the bit.
-pub const CAPABILITY_HUBS: u16 = 0x10;
-
-/// The bit with which a member of release 0.1.3 advertises that it is currently a hub.
-pub const ROLE_HUB: u16 = 0x20;
-
 /// The bit with which a member advertises that it is the anchor of its region.
 const ROLE_ANCHOR: u16 = 0x80;
 
