@@ -95,7 +95,7 @@ impl Cell {
 
     /// Returns whether this server may send its log to another server, or admit that server to the cell.
     pub(super) fn is_cleared(&self, server: ServerId) -> bool {
-        let cannot_differ = |info: &DiscoveredServer| info.cell.is_none() || !info.reports_log;
+        let cannot_differ = |info: &DiscoveredServer| info.cell.is_none();
         self.forks.cleared.contains(&server)
             || self.membership.discovered.get(&server).is_some_and(cannot_differ)
     }

@@ -216,16 +216,7 @@ mod tests {
     fn discovered(cell: Option<u128>, is_alive: bool) -> DiscoveredServer {
         let name = bytes::Bytes::from_static(b"other");
         let health = crate::cell::Health::NoLeader;
-        DiscoveredServer {
-            name,
-            is_alive,
-            has_left: false,
-            cell,
-            expect: 1,
-            level: 0,
-            health,
-            reports_log: true,
-        }
+        DiscoveredServer { name, is_alive, has_left: false, cell, expect: 1, level: 0, health }
     }
 
     #[test]

@@ -62,8 +62,6 @@ pub struct DiscoveredServer {
     pub level: usize,
     /// The health that the server announces. [`Health::Unreachable`] if the member is dead or has left.
     pub health: Health,
-    /// Set if the server supports the `AskForLog` message. Older versions cannot parse that message.
-    pub reports_log: bool,
 }
 
 /// The leader's assessment of the servers, which is the input for membership changes.

@@ -64,8 +64,6 @@ pub(super) enum MessageBody {
     /// From the leader of this term: confirmation that the clients with these requests are blocked.
     Blocked { term: u64, ids: Vec<RequestId> },
     /// A request for a report on the receiver's log. Includes the sender's own report.
-    ///
-    /// Only servers that announce [`reports_log`](super::DiscoveredServer::reports_log) can parse this message.
     AskForLog(LogReport),
     /// The answer to [`AskForLog`](Self::AskForLog).
     Log(LogReport),

@@ -176,7 +176,6 @@ fn parse_server(member: &Member<'_>) -> Option<(ServerId, DiscoveredServer, Sock
         expect: member.tag(EXPECT)?.parse().ok()?,
         level: member.tag(MAX_LEVEL).and_then(|level| level.parse().ok()).unwrap_or_default(),
         health: announced_health(member),
-        reports_log: member.tag(HEALTH).is_some(),
     };
     let addr = SocketAddr::new(member.addr.ip(), member.tag(PORT)?.parse().ok()?);
     Some((ServerId(id), info, addr))

@@ -542,7 +542,6 @@ impl World {
                 expect: server.settings.expect,
                 level: server.reads,
                 health: server.cell.as_ref().map_or(Health::Unreachable, Cell::health),
-                reports_log: server.reads == LEVEL,
             };
             (id, seen)
         };

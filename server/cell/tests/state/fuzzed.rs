@@ -47,16 +47,8 @@ impl Server {
             let name = Bytes::from(format!("server-{id}"));
             let (is_alive, has_left, cell, expect) = (true, false, None, 3);
             let health = rumormill_coord::cell::Health::Healthy;
-            let seen = DiscoveredServer {
-                name,
-                is_alive,
-                has_left,
-                cell,
-                expect,
-                level: LEVEL,
-                health,
-                reports_log: true,
-            };
+            let seen =
+                DiscoveredServer { name, is_alive, has_left, cell, expect, level: LEVEL, health };
             (ServerId(id), seen)
         };
         cell.handle_view(Instant::ZERO, (1..=SERVERS).map(seen).collect(), BTreeSet::new());
