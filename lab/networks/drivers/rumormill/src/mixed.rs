@@ -12,14 +12,6 @@ const BULK: Channel = Channel(1);
 const ECHO: Channel = Channel(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Lets this driver compile with release 0.1.6, which cannot set anything apart. An inherent method takes precedence.
-#[allow(dead_code, reason = "only release 0.1.6 needs it")]
-trait WithoutClasses {
-    fn set_bulk(&self, _: Channel) {}
-}
-
-impl WithoutClasses for Cluster {}
-
 #[derive(Clone)]
 struct Member {
     cluster: Cluster,
