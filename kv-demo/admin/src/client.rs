@@ -373,8 +373,7 @@ impl NodeClient {
         Ok(String::from_utf8_lossy(&said).into_owned())
     }
 
-    /// Makes the node leave. Returns its report, and whether it has given anything up. Nodes before release 0.1.6 tell that
-    /// only in the text of the report.
+    /// Makes the node leave. Returns its report, and whether it has given anything up.
     pub(crate) fn leave(&self, decommissions: bool) -> Result<(String, bool), RequestError> {
         let path = if decommissions { "decommission" } else { "leave" };
         let answer = self.agent.post(self.url(path)).header(OPERATOR, "1").send_empty();
