@@ -59,10 +59,10 @@ use crate::time::Instant;
 use anti_entropy::AntiEntropy;
 use approvals::Approvals;
 use coordinates::{CoordinateSample, Coordinates};
+use detection::indirect_pings::IndirectPings;
 use detection::prober::Prober;
 use detection::reach::Reachability;
 use detection::refutation::Refutations;
-use detection::relays::Relays;
 use detection::suspicions::Suspicions;
 use exchange::ChannelStates;
 use healer::Healer;
@@ -89,7 +89,7 @@ pub(crate) struct Membership {
 
     // Failure detection.
     prober: Prober,
-    relays: Relays,
+    indirect_pings: IndirectPings,
     suspicions: Suspicions,
     refutations: Refutations,
     reachability: Reachability,
@@ -113,7 +113,7 @@ pub(crate) struct Membership {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MembershipDeadlines {
     pub(crate) probe: Option<Instant>,
-    pub(crate) relays: Option<Instant>,
+    pub(crate) indirect_pings: Option<Instant>,
     pub(crate) suspicions: Option<Instant>,
     pub(crate) refutation: Option<Instant>,
     pub(crate) seeds: Option<Instant>,
@@ -138,7 +138,7 @@ impl Membership {
             updates: Updates::new(),
             coordinates: Coordinates::new(rng_seed),
             prober: Prober::new(params),
-            relays: Relays::default(),
+            indirect_pings: IndirectPings::default(),
             suspicions: Suspicions::default(),
             refutations: Refutations::default(),
             reachability: Reachability::default(),
@@ -207,7 +207,7 @@ impl Membership {
     pub(crate) fn deadlines(&self) -> MembershipDeadlines {
         MembershipDeadlines {
             probe: self.prober.deadline(),
-            relays: self.relays.deadline(),
+            indirect_pings: self.indirect_pings.deadline(),
             suspicions: self.suspicions.deadline(),
             refutation: self.refutations.deadline(),
             seeds: self.seeds.deadline(),
@@ -228,7 +228,7 @@ impl Membership {
         }
         let earliest = cx.now + self.suspicion_bounds(cx).min;
         self.prober.postpone(lost);
-        self.relays.postpone(lost);
+        self.indirect_pings.postpone(lost);
         self.approvals.postpone(lost);
         self.moves.postpone(lost);
         self.suspicions.postpone(&mut self.table, lost, earliest);

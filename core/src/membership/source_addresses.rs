@@ -85,7 +85,7 @@ impl Membership {
         let within = 2 * cx.params.probe_timeout;
         if self.source_addresses.at.contains_key(&addr) {
             // Another member has sent from this address. An ack from the address ends that attribution.
-            self.relays.ping(cx, id, None, within);
+            self.indirect_pings.ping(cx, id, None, within);
         }
         let Some(previous) = self.table.assume_occupant(id) else { return };
         if addr == self.me.addr.socket_addr() {
@@ -93,8 +93,8 @@ impl Membership {
         }
         // The announcement may be old gossip about the predecessor, so ping both names.
         for member in [id, previous] {
-            if !self.relays.is_verifying_source(member) {
-                self.relays.ping(cx, member, None, within);
+            if !self.indirect_pings.is_verifying_source(member) {
+                self.indirect_pings.ping(cx, member, None, within);
             }
         }
     }
@@ -119,11 +119,11 @@ impl Membership {
         };
         let Some(record) = self.table.get(target) else { return false };
         let is_known = record.addr.socket_addr() == self.resolve_source(from);
-        if record.is_tombstone() || is_known || self.relays.is_verifying_source(target) {
+        if record.is_tombstone() || is_known || self.indirect_pings.is_verifying_source(target) {
             return false;
         }
         // On a slow link the ack can take longer than the probe timeout, so wait twice as long.
         let within = 2 * cx.params.probe_timeout;
-        self.relays.ping(cx, target, None, within)
+        self.indirect_pings.ping(cx, target, None, within)
     }
 }

@@ -91,7 +91,7 @@ fn next_tick(at: Instant, interval: Duration, now: Instant) -> Instant {
 enum Timer {
     Probe,
     ProbeTick,
-    Relays,
+    IndirectPings,
     Suspicions,
     Refutation,
     Gossip,
@@ -117,7 +117,7 @@ impl Node {
             // tick could not start a new probe.
             (Timer::Probe, membership.probe),
             (Timer::ProbeTick, self.ticks.probe),
-            (Timer::Relays, membership.relays),
+            (Timer::IndirectPings, membership.indirect_pings),
             (Timer::Suspicions, membership.suspicions),
             // Refute before the gossip tick, so that a tick at the same instant already carries the refutation.
             (Timer::Refutation, membership.refutation),
@@ -157,7 +157,7 @@ impl Node {
         match timer {
             Timer::Probe => self.membership.run_probe(&mut self.cx, &mut self.streams),
             Timer::ProbeTick => self.on_probe_tick(),
-            Timer::Relays => self.membership.run_relays(&mut self.cx),
+            Timer::IndirectPings => self.membership.run_indirect_pings(&mut self.cx),
             Timer::Suspicions => self.membership.run_suspicions(&mut self.cx),
             Timer::Refutation => self.membership.run_refutation(&mut self.cx),
             Timer::Gossip => self.on_gossip_tick(),

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `pings` | incoming pings and acks |
 //! | `stream_probe` | the fallback probe over a stream |
-//! | `relays` | indirect probes that this node runs for other members |
+//! | `indirect_pings` | indirect probes that this node runs for other members |
 //! | `awareness` | the local health score: a slow node accuses later |
 //! | `responders` | relays that are known to be alive, and extra probes, after most members have died |
 //! | `suspicion`, `suspicions` | the timeout of one suspicion; all suspicions and their expiry |
@@ -16,6 +16,7 @@
 //! | `reach` | whether datagrams or streams get through to a member |
 
 pub(crate) mod awareness;
+pub(crate) mod indirect_pings;
 mod loss_check;
 pub(crate) mod pings;
 pub(crate) mod probe;
@@ -23,7 +24,6 @@ pub(crate) mod prober;
 pub(crate) mod reach;
 mod reception;
 pub(crate) mod refutation;
-pub(crate) mod relays;
 mod responders;
 pub(crate) mod ring;
 mod stream_probe;

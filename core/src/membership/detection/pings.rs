@@ -5,7 +5,7 @@
 
 use core::net::SocketAddr;
 
-use super::relays::Requester;
+use super::indirect_pings::Requester;
 use crate::context::Context;
 use crate::identity::SeqNo;
 use crate::membership::Membership;
@@ -172,7 +172,7 @@ impl Membership {
         // requester would blame its own health for the missing nack (`docs/reference/protocol.md#probes`).
         let nack_at = ping.nack.then(|| cx.now + timeout * 4 / 5);
         let requester = Requester { addr: requester, seq: ping.seq, nack_at };
-        let is_accepted = self.relays.ping(cx, target, Some(requester), timeout);
+        let is_accepted = self.indirect_pings.ping(cx, target, Some(requester), timeout);
         cx.stats.relays += u64::from(is_accepted);
     }
 
@@ -201,20 +201,20 @@ impl Membership {
         if self.prober.loss_check.as_mut().is_some_and(|check| check.on_ack(ack.seq)) {
             return;
         }
-        let Some(relay) = self.relays.take(ack.seq) else {
+        let Some(ping) = self.indirect_pings.take(ack.seq) else {
             let is_matched = self.moves.on_ack(ack.seq) || self.steady.on_ack(cx, ack.seq);
             cx.stats.acks_unmatched += u64::from(!is_matched);
             return;
         };
-        self.table.confirm_occupant(relay.target);
-        self.source_addresses.record_source(&self.table, relay.target, from);
-        if let Some(Requester { addr, seq, .. }) = relay.requester {
+        self.table.confirm_occupant(ping.target);
+        self.source_addresses.record_source(&self.table, ping.target, from);
+        if let Some(Requester { addr, seq, .. }) = ping.requester {
             cx.intend(Intent::RelayedAck { to: addr, seq });
         }
     }
 
     /// Sends nacks for unanswered indirect probes, and drops expired ones.
-    pub(crate) fn run_relays(&mut self, cx: &mut Context) {
-        self.relays.run(cx);
+    pub(crate) fn run_indirect_pings(&mut self, cx: &mut Context) {
+        self.indirect_pings.run(cx);
     }
 }

@@ -14,11 +14,11 @@ use crate::outbox::Intent;
 use crate::time::Instant;
 
 /// Maximum number of such pings at a time. Each costs two datagrams.
-const RELAYS_MAX: usize = 256;
+const INDIRECT_PINGS_MAX: usize = 256;
 
 /// An unanswered ping on behalf of another member, or to learn a source address.
 #[derive(Debug)]
-pub(crate) struct PendingRelay {
+pub(crate) struct IndirectPing {
     /// Sequence number of the ping that this node sent to the target.
     seq: SeqNo,
     pub(crate) target: MemberId,
@@ -37,7 +37,7 @@ pub(crate) struct Requester {
     pub(crate) nack_at: Option<Instant>,
 }
 
-impl PendingRelay {
+impl IndirectPing {
     fn deadline(&self) -> Instant {
         let nack_at = self.requester.as_ref().and_then(|requester| requester.nack_at);
         nack_at.unwrap_or(self.until)
@@ -46,9 +46,9 @@ impl PendingRelay {
 
 /// All such pings, in the order of sending.
 #[derive(Debug, Default)]
-pub(crate) struct Relays(VecDeque<PendingRelay>);
+pub(crate) struct IndirectPings(VecDeque<IndirectPing>);
 
-impl Relays {
+impl IndirectPings {
     /// Pings a member, with a timeout of `within`. Returns `false` if too many pings are pending.
     pub(crate) fn ping(
         &mut self,
@@ -57,45 +57,45 @@ impl Relays {
         requester: Option<Requester>,
         within: Duration,
     ) -> bool {
-        if self.0.len() >= RELAYS_MAX {
+        if self.0.len() >= INDIRECT_PINGS_MAX {
             cx.stats.relays_refused += 1;
             return false;
         }
         let seq = cx.pings.next();
-        self.0.push_back(PendingRelay { seq, target, requester, until: cx.now + within });
+        self.0.push_back(IndirectPing { seq, target, requester, until: cx.now + within });
         cx.intend(Intent::RelayedPing { target, seq });
         true
     }
 
     /// Returns whether this node pings a member to learn its source address.
     pub(crate) fn is_verifying_source(&self, target: MemberId) -> bool {
-        self.0.iter().any(|relay| relay.requester.is_none() && relay.target == target)
+        self.0.iter().any(|ping| ping.requester.is_none() && ping.target == target)
     }
 
     /// Takes out the ping that was answered.
-    pub(crate) fn take(&mut self, seq: SeqNo) -> Option<PendingRelay> {
-        self.0.remove(self.0.iter().position(|relay| relay.seq == seq)?)
+    pub(crate) fn take(&mut self, seq: SeqNo) -> Option<IndirectPing> {
+        self.0.remove(self.0.iter().position(|ping| ping.seq == seq)?)
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.0.iter().map(PendingRelay::deadline).min()
+        self.0.iter().map(IndirectPing::deadline).min()
     }
 
     /// Sends nacks for unanswered pings, and drops expired ones.
     pub(crate) fn run(&mut self, cx: &mut Context) {
-        for requester in self.0.iter_mut().filter_map(|relay| relay.requester.as_mut()) {
+        for requester in self.0.iter_mut().filter_map(|ping| ping.requester.as_mut()) {
             if requester.nack_at.take_if(|at| *at <= cx.now).is_some() {
                 cx.intend(Intent::Nack { to: requester.addr, seq: requester.seq });
             }
         }
-        self.0.retain(|relay| relay.until > cx.now);
+        self.0.retain(|ping| ping.until > cx.now);
     }
 
     /// Extends the deadlines after a pause of the local process.
     pub(crate) fn postpone(&mut self, by: Duration) {
-        for relay in &mut self.0 {
-            relay.until += by;
-            if let Some(at) = relay.requester.as_mut().and_then(|asker| asker.nack_at.as_mut()) {
+        for ping in &mut self.0 {
+            ping.until += by;
+            if let Some(at) = ping.requester.as_mut().and_then(|asker| asker.nack_at.as_mut()) {
                 *at += by;
             }
         }
