@@ -40,8 +40,9 @@ pub mod experiment {
         ExtraOptions, FileError, HostError, HostSpec, HostTrouble, HostsError, HostsPlan, Keep,
         Kill, KillError, LAUNCHER_DEFAULT, MESSAGES_MAX, Options, Payload, Place, ProcessHosts,
         RATE_MAX, Site, Start, WorldPlan, calibrate, catch_interrupts, create, is_interrupted,
-        report_again, run_all, run_all_with, write_page,
+        report_again, run_all, run_all_with,
     };
+    pub use kv_lab::page::write_page;
 
     /// Rumour mongering in cycles, as studied by Demers et al.
     pub mod epidemic {

@@ -101,7 +101,7 @@ impl From<bool> for AfterWriting {
 pub(super) fn finish(results: &Results, format: OutputFormat, dir: &Path, page: &Page) -> Outcome {
     // Results are printed even if the page cannot be written, and the page is written even if the reader of
     // the results closes the pipe.
-    let written = experiment::write_page(dir, results, &page.file);
+    let written = crate::page::write_page(dir, results, &page.file);
     print_results(results, format, dir)?;
     written?;
     page.announce();

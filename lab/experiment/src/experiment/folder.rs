@@ -107,15 +107,15 @@ fn unused_delays(out: &Path, records: &[RunRecord]) -> Result<Vec<Topology>, Exp
 
 /// Folders of an experiment's runs.
 #[derive(Debug)]
-pub(super) struct RunFolders {
+pub(crate) struct RunFolders {
     /// One folder per run, at least one.
-    pub(super) dirs: Vec<PathBuf>,
+    pub(crate) dirs: Vec<PathBuf>,
     /// Folders that contain a copy of another run, with the name of that run.
     copies: Vec<(String, String)>,
 }
 
 /// Lists the runs of an experiment. A copied folder, whether a backup or a mistake, does not count as a repetition.
-pub(super) fn runs(dir: &Path) -> Result<RunFolders, ExperimentError> {
+pub(crate) fn runs(dir: &Path) -> Result<RunFolders, ExperimentError> {
     let mut by_run: BTreeMap<String, Vec<PathBuf>> = BTreeMap::new();
     for dir in run_dirs(dir)? {
         let failed = |error| ExperimentError::Run { label: dir.display().to_string(), error };
@@ -263,7 +263,7 @@ pub(super) fn write_graphs(out: &Path, graphs: &[Arc<Graph>]) -> Result<(), Expe
 }
 
 /// Restores the graph of a run.
-pub(super) fn read_graph(out: &Path, run: &Run) -> Result<Graph, ExperimentError> {
+pub(crate) fn read_graph(out: &Path, run: &Run) -> Result<Graph, ExperimentError> {
     let (topology, nodes) = (run.topology, run.nodes as usize);
     let graph = if topology.is_singular() {
         Graph::read(&graph_path(out, topology, nodes)).map_err(SourceError::from)?.called(topology)

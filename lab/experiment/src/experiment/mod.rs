@@ -15,7 +15,6 @@ mod hosts;
 mod interrupt;
 mod observation;
 mod options;
-mod page;
 mod plans;
 mod processes;
 pub mod run;
@@ -41,10 +40,10 @@ pub use cluster_error::{ClusterError, FileError};
 pub use error::ExperimentError;
 pub use extra_options::ExtraOptions;
 pub use folder::{create, report_again};
+pub(crate) use folder::{read_graph, runs};
 pub use hosts::{HostSpec, HostsError, HostsPlan, LAUNCHER_DEFAULT};
 pub use interrupt::{EXIT_INTERRUPTED, catch_interrupts, is_interrupted};
 pub use options::{Continue, Options, Place};
-pub use page::write_page;
 pub use run::{Keep, Start};
 
 // Names of earlier versions.

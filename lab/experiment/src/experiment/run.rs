@@ -281,7 +281,7 @@ pub(super) fn read_record(dir: &Path) -> Result<RunRecord, RunError> {
 }
 
 /// Returns whether a run was completed.
-pub(super) fn is_finished(dir: &Path) -> bool {
+pub(crate) fn is_finished(dir: &Path) -> bool {
     figures_path(dir).exists()
 }
 

@@ -1,7 +1,7 @@
 //! Page of an experiment: the [interactive page](PLAY), starting with recorded runs. The summary of the report stands
 //! above the runs, and its plots and tables below.
 //!
-//! This module is pure: the same results and histories give the same bytes.
+//! Only [`write_page`] touches files. The rest is pure: the same results and histories give the same bytes.
 //!
 //! Of all repeats of a mode the page shows the run of [`median_run`], the same as the plots. If nodes are killed, only
 //! the first messages afterwards are candidates, because later ones find all links repaired. The size of the page is
@@ -14,6 +14,7 @@ mod film;
 mod plots;
 pub(crate) mod suite;
 mod summary;
+mod write;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,6 +28,8 @@ use crate::report::{ExtraResults, Header, Results, Section, sections};
 use crate::summary::{GroupSummary, median_run};
 use crate::topology::{Graph, Topology};
 use crate::world::Delay;
+
+pub use write::write_page;
 
 /// The interactive page, as built by `lab/play/build`.
 pub const PLAY: &str = include_str!("../../../play/play.html");

@@ -1,12 +1,11 @@
-//! The HTML page of an experiment.
+//! Reads an experiment's folder, and writes its page to a file.
 
 use std::path::{Path, PathBuf};
 
-use super::error::ExperimentError;
-use super::folder::{read_graph, runs};
-use super::run::{self, RunError, RunFile};
+use super::{Shown, is_of, render_with, runs_to_show, suite};
+use crate::experiment::run::{self, RunError, RunFile};
+use crate::experiment::{ExperimentError, read_graph, runs};
 use crate::metrics::{RunFigures, history_of};
-use crate::page::{self, Shown};
 use crate::report::{self, ExtraResults, Results};
 use crate::topology::Graph;
 
@@ -22,8 +21,8 @@ pub fn write_page(out: &Path, results: &Results, file: &Path) -> Result<(), Expe
         .map(|dir| Ok((run::read_run_file(&dir).map_err(of(&dir))?, dir)))
         .collect::<Result<Vec<(RunFile, PathBuf)>, ExperimentError>>()?;
     let mut shown = Vec::new();
-    for figures in page::runs_to_show(results) {
-        if let Some((file, dir)) = runs.iter().find(|(file, _)| page::is_of(figures, &file.run)) {
+    for figures in runs_to_show(results) {
+        if let Some((file, dir)) = runs.iter().find(|(file, _)| is_of(figures, &file.run)) {
             let graph = read_graph(out, &file.run)?;
             shown.extend(show(figures, file, dir, graph)?);
         }
@@ -31,7 +30,7 @@ pub fn write_page(out: &Path, results: &Results, file: &Path) -> Result<(), Expe
     // A caller may have computed the results without writing them.
     let stored = Some(out.join("results.json")).filter(|path| path.exists());
     let extra = stored.map(|path| ExtraResults::read(&path)).transpose()?.unwrap_or_default();
-    let replay = || page::render_with(results, &extra, &shown);
+    let replay = || render_with(results, &extra, &shown);
     if !extra.setup.is_suite {
         return Ok(report::write_file(file, &replay())?);
     }
@@ -39,7 +38,7 @@ pub fn write_page(out: &Path, results: &Results, file: &Path) -> Result<(), Expe
     if !shown.is_empty() {
         report::write_file(&out.join("replay.html"), &replay())?;
     }
-    Ok(report::write_file(file, &page::suite::render(results, &extra))?)
+    Ok(report::write_file(file, &suite::render(results, &extra))?)
 }
 
 /// Prepares a run for the page. `None` if only the results were kept.
