@@ -15,10 +15,10 @@ use super::hosts::HostSpec;
 use crate::agent::job::trace_path;
 use crate::conditions::Conditions;
 use crate::metrics::{
-    MetricsError, Outage, Run, RunFigures, Scene, copies_between_hosts, copies_between_quarters,
-    measure_all,
+    HostCopies, MetricsError, Outage, Run, RunFigures, Scene, copies_between_hosts,
+    copies_between_quarters, measure_all,
 };
-use crate::report::{Barrier, HostClock, HostCopies, RunCounts, offset_of};
+use crate::report::{Barrier, HostClock, RunCounts, offset_of};
 use crate::topology::Graph;
 use crate::trace::{self, Event, Trace, TraceError, TraceFormat};
 use crate::world::{Delay, WorldPlan};

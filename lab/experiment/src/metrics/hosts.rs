@@ -1,11 +1,38 @@
 //! Copies that were sent from one host to another, or from one quarter of the thesis' network to another.
 
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+
 use super::copies::Load;
 use super::delivery::numbers;
 use super::map::copies_between;
 use super::{MetricsError, Run, Scene, history, is_blind, rounded, rumor_events};
-use crate::report::{HostClock, HostCopies};
 use crate::trace::Trace;
+
+/// A host of an experiment with its clock offset.
+///
+/// Traces keep the times of the host. `offset_ns` is subtracted during the evaluation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HostClock {
+    /// Name of the host.
+    pub host: String,
+    /// Address that its nodes bind.
+    pub addr: IpAddr,
+    /// Number of nodes. Nodes are assigned in contiguous blocks, in the order of the hosts.
+    pub nodes: u32,
+    /// The host's clock minus the coordinator's, in nanoseconds.
+    pub offset_ns: i64,
+    /// Maximum error of the offset in nanoseconds: half of the fastest round trip.
+    pub error_ns: u64,
+}
+
+/// Copies of one message in its window.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct HostCopies {
+    pub(crate) between_hosts: u64,
+    pub(crate) all: u64,
+}
 
 /// Counts the copies of each measured rumour in its window. Leaves out a rumour if the sender or the recipient of one of
 /// its copies is unknown, as in thesis logs.

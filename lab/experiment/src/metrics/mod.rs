@@ -43,7 +43,8 @@ use crate::trace::{RumorTag, Trace, TraceFormat};
 
 pub use delivery::Delivery;
 pub use history::{ControlMessage, History, NodeOutage, SentDatagram, history_of};
-pub(crate) use hosts::{copies_between_hosts, copies_between_quarters};
+pub use hosts::HostClock;
+pub(crate) use hosts::{HostCopies, copies_between_hosts, copies_between_quarters};
 pub use infection::Receipt;
 pub use scene::{Outage, Scene};
 pub use window::window_ms;

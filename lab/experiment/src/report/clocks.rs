@@ -1,29 +1,9 @@
 //! Clock offsets of an experiment's hosts.
 
-use std::net::IpAddr;
-
-use serde::{Deserialize, Serialize};
-
 use super::Results;
 use super::short::short;
+use crate::metrics::HostClock;
 use crate::topology;
-
-/// A host of an experiment with its clock offset.
-///
-/// Traces keep the times of the host. `offset_ns` is subtracted during the evaluation.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HostClock {
-    /// Name of the host.
-    pub host: String,
-    /// Address that its nodes bind.
-    pub addr: IpAddr,
-    /// Number of nodes. Nodes are assigned in contiguous blocks, in the order of the hosts.
-    pub nodes: u32,
-    /// The host's clock minus the coordinator's, in nanoseconds.
-    pub offset_ns: i64,
-    /// Maximum error of the offset in nanoseconds: half of the fastest round trip.
-    pub error_ns: u64,
-}
 
 /// Clock offset of the host that runs node `index`, in nanoseconds.
 #[must_use]
@@ -100,7 +80,7 @@ mod tests {
     use super::*;
 
     fn clock(host: &str, nodes: u32, offset_ns: i64, error_ns: u64) -> HostClock {
-        let addr = IpAddr::from([192, 0, 2, 1]);
+        let addr = [192, 0, 2, 1].into();
         HostClock { host: host.to_owned(), addr, nodes, offset_ns, error_ns }
     }
 

@@ -39,12 +39,13 @@ use crate::world::{Delay, WorldPlan};
 pub(crate) use extra::{QuarterCopies, Setup};
 pub(crate) use grid::{Section, sections};
 pub(crate) use observed::{Observed, RunCounts};
-pub(crate) use placement::{HostCopies, HostedRun, Placement};
+pub(crate) use placement::{HostedRun, Placement};
 pub(crate) use sentences::Answer;
 pub(crate) use short::{range, short};
 
+pub use crate::metrics::HostClock;
 pub use crate::summary::summarise;
-pub use clocks::{HostClock, offset_of, worst};
+pub use clocks::{offset_of, worst};
 pub use extra::ExtraResults;
 
 /// Maximum length of a results file, in bytes.

@@ -5,9 +5,8 @@ use std::net::IpAddr;
 use kv_config::Mode;
 use serde::{Deserialize, Serialize};
 
-use super::HostClock;
 use super::short::short;
-use crate::metrics::{Run, rounded};
+use crate::metrics::{HostClock, HostCopies, Run, rounded};
 use crate::summary::Statistics;
 use crate::topology::{self, Topology};
 
@@ -40,13 +39,6 @@ struct Crossings {
     copies_between_hosts: Option<f64>,
     /// All copies of a message, including those within a host.
     copies: Option<f64>,
-}
-
-/// Copies of one message in its window.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct HostCopies {
-    pub(crate) between_hosts: u64,
-    pub(crate) all: u64,
 }
 
 /// A run on several hosts, with the copies of each measured message.
