@@ -16,6 +16,7 @@
 // |---|---|
 // | `codec` | decoding of bytes from peers and disks, with a limit for each length |
 // | `form` | binary encoding of structs and enums, from one list of their fields |
+// | `server_id` | the ID of a server |
 // | `command` | commands of the state machine, and their results |
 // | `state` | the replicated state machine: the same log makes the same state on every server |
 // | `consensus` | Raft, which replicates the log |
@@ -47,14 +48,15 @@ pub mod restore;
 #[doc(hidden)]
 pub mod saved;
 pub mod serve;
+mod server_id;
 #[doc(hidden)]
 pub mod state;
 
-pub use consensus::ServerId;
 #[doc(hidden)]
 pub use parcel::{LongReader, Parcel};
 #[doc(hidden)]
 pub use rumormill::codec;
+pub use server_id::ServerId;
 
 /// Compiles the README.
 #[cfg(doctest)]

@@ -15,8 +15,8 @@ use rumormill_redis::request::{COMMAND_LEN_MAX, WORDS_MAX};
 use super::watched::has_any_changed;
 use super::{LIST_BLOCKED, RedisWrites, Runner, Ticket};
 use crate::codec::Reader;
-use crate::consensus::ServerId;
 use crate::form::{Count, Form, List, Read, UpTo, form};
+use crate::server_id::ServerId;
 
 /// A batch as it is sent to the leader.
 #[derive(Clone, Debug)]

@@ -23,6 +23,7 @@ use raft::eraftpb::{ConfState, Entry, HardState, Message, MessageType, Snapshot}
 use raft::{RawNode, StateRole};
 
 use crate::codec::Malformed;
+pub(crate) use crate::server_id::ServerId;
 pub(crate) use acks::{acknowledged_index, is_vote_request};
 pub(crate) use electorate::{electorate, is_from_damaged_candidate};
 pub(crate) use guard::CONTRADICTS;
@@ -34,10 +35,6 @@ pub(crate) use status::LogRelation;
 
 /// Maximum number of servers in a cell, including learners.
 pub(crate) const PEERS_MAX: usize = 64;
-
-/// ID of a server in a cell. Never 0, and never used again by another server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ServerId(pub u64);
 
 /// Number of ticks between heartbeats.
 const HEARTBEAT_TICKS: usize = 2;
