@@ -136,7 +136,10 @@ pub(crate) const fn is_unspecified(addr: SocketAddr) -> bool {
     addr.ip().to_canonical().is_unspecified()
 }
 
-/// Converts a destination for a socket bound to `local`: an IPv6 socket needs IPv4 addresses in mapped form.
+/// Converts the destination of a datagram for a socket bound to `local`: an IPv6 socket needs IPv4 addresses in mapped form.
+///
+/// Do not convert the address to which you open a connection. A mapped address would need a new IPv6 socket, and on Windows
+/// and some other hosts such a socket cannot reach IPv4.
 #[must_use]
 pub fn for_family(to: SocketAddr, local: SocketAddr) -> SocketAddr {
     match (to, local.is_ipv6()) {

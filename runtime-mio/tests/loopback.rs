@@ -157,6 +157,19 @@ fn an_unspecified_v6_address_serves_both_families() {
 }
 
 #[test]
+fn a_node_on_an_unspecified_v6_address_joins_a_v4_seed() {
+    let mut world = world();
+    let advertise = Some("127.0.0.1:0".parse().unwrap());
+    let dual = world.add(NodeOptions { advertise, ..options("dual", "[::]:0", fast()) }).unwrap();
+    let v4 = add(&mut world, "v4", "127.0.0.1:0");
+    let seed = world.local_addr(v4);
+    join(&mut world, dual, seed);
+    wait(&mut world, "they know each other", |world| {
+        world.node(dual).live_members() == 2 && world.node(v4).live_members() == 2
+    });
+}
+
+#[test]
 fn a_node_is_known_by_the_address_that_it_advertises() {
     let mut world = world();
     let a = add(&mut world, "a", "127.0.0.1:0");

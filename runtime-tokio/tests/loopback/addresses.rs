@@ -1,4 +1,4 @@
-//! Advertised addresses to which no other host can send.
+//! Unspecified addresses, which a member can bind but cannot advertise.
 
 use std::future::pending;
 use std::io;
@@ -51,4 +51,13 @@ async fn a_custom_transport_still_takes_an_unspecified_bind_address() {
     let options = NodeOptions::quick("ada", "0.0.0.0:7946").unwrap();
     let ada = Cluster::with_transport(SilentTransport, options).unwrap();
     assert_eq!(ada.members()[0].addr.to_string(), "0.0.0.0:7946");
+}
+
+#[tokio::test]
+async fn a_member_on_an_unspecified_v6_address_joins_a_v4_seed() {
+    let seed = start("seed", Config::quick()).await;
+    let options = NodeOptions::builder("dual", "[::]:0").advertise("127.0.0.1:0").build().unwrap();
+    let dual = Cluster::start(options).await.unwrap();
+    dual.join(&[seed.local_addr()]).await.unwrap();
+    until(&seed, "the seed sees the joiner", |seen| seen.members().len() == 2).await;
 }
