@@ -155,8 +155,13 @@ mod tests {
         poller.add(&mut socket, target, Interest::READABLE).unwrap();
         let mut events = Events::with_capacity(8);
         let mut reported = |poller: &mut Poller| {
-            poller.wait(&mut events, Some(Duration::ZERO)).unwrap();
-            events.iter().any(|event| event.is_writable() && poller.target(event.token()) == target)
+            // On Windows, the first poll after a change only cancels the pending request, and the second poll reports.
+            (0..2).any(|_| {
+                poller.wait(&mut events, Some(Duration::from_millis(50))).unwrap();
+                events
+                    .iter()
+                    .any(|event| event.is_writable() && poller.target(event.token()) == target)
+            })
         };
         assert!(!reported(&mut poller));
         poller.change(&mut socket, target, Interest::READABLE | Interest::WRITABLE).unwrap();
