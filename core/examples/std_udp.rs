@@ -40,7 +40,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
 }
 
-/// Maximum time for which a turn waits for a datagram before it polls the streams.
+/// Maximum time for which a turn sleeps if no datagram has arrived.
 const MOMENT: Duration = Duration::from_millis(5);
 /// Time after which the thread that opens a connection gives up.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -74,6 +74,7 @@ impl Member {
         let identity = Identity::fresh_at(NodeName::new(name)?, addr, unix_time, random);
         let node = Node::new(Instant::ZERO, identity, Params::quick(), rng_seed);
         let udp = UdpSocket::bind(addr)?;
+        udp.set_nonblocking(true)?;
         Ok(Self { node, udp, tcp, dials: Vec::new(), streams: BTreeMap::new(), start })
     }
 
@@ -130,9 +131,11 @@ impl Member {
 
     fn listen(&mut self, wait: Duration) {
         let mut buf = [0; 65_536];
-        let _ = self.udp.set_read_timeout(Some(wait));
         if let Ok((len, from)) = self.udp.recv_from(&mut buf) {
             let _ = self.call(|node, now| node.handle_packet(now, from, &buf[..len]));
+        } else {
+            // A read timeout would react sooner, but Windows forbids the use of a socket after such a timeout.
+            thread::sleep(wait);
         }
         if let Ok((tcp, from)) = self.tcp.accept()
             && tcp.set_nonblocking(true).is_ok()
