@@ -3,6 +3,7 @@
 use std::io;
 use std::net::{Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 
+use rumormill::wire::packet::PACKET_SIZES;
 use socket2::{Domain, Protocol, Socket, Type};
 
 use crate::error::StartError;
@@ -11,7 +12,8 @@ use crate::host_network::{is_link_local, own_address};
 /// Requested UDP receive buffer in bytes, which holds the bursts that arrive while the process is busy. Linux silently
 /// limits the size to `net.core.rmem_max`. Other systems refuse a size that is too large, and we then halve it.
 ///
-/// The send buffer keeps the system's default size. On a slow link, a larger one would only delay the probes.
+/// The send buffer keeps the system's default size, if that holds one datagram. On a slow link, a larger buffer would only
+/// delay the probes.
 const RECEIVE_BUFFER: usize = 8 << 20;
 /// Smallest receive buffer to request, in bytes.
 const RECEIVE_BUFFER_MIN: usize = 64 << 10;
@@ -68,8 +70,21 @@ fn bind_udp(addr: SocketAddr) -> io::Result<UdpSocket> {
     while socket.set_recv_buffer_size(size).is_err() && size > RECEIVE_BUFFER_MIN {
         size /= 2;
     }
+    // Linux sends a datagram of any size, even if the operator has chosen a smaller buffer.
+    if !cfg!(target_os = "linux")
+        && let Err(error) = make_room_for_datagram(&socket)
+    {
+        tracing::debug!(%error, "the system's send buffer limits the size of datagrams");
+    }
     socket.bind(&addr.into())?;
     Ok(socket.into())
+}
+
+/// Enlarges a send buffer that is smaller than the largest datagram. macOS refuses a datagram that exceeds the buffer,
+/// which has 9 216 bytes by default.
+fn make_room_for_datagram(socket: &Socket) -> io::Result<()> {
+    let (_, largest) = PACKET_SIZES;
+    if socket.send_buffer_size()? < largest { socket.set_send_buffer_size(largest) } else { Ok(()) }
 }
 
 fn prepare(socket: &Socket, addr: SocketAddr) -> io::Result<()> {
@@ -168,6 +183,19 @@ mod tests {
         let sockets = bind(addr("127.0.0.1:0")).unwrap();
         assert_ne!(sockets.local.port(), 0);
         assert_eq!(sockets.udp.local_addr().unwrap(), sockets.local);
+    }
+
+    #[test]
+    fn only_a_send_buffer_that_is_smaller_than_a_datagram_grows() {
+        let socket = Socket::new(Domain::IPV4, Type::DGRAM, None).unwrap();
+        for requested in [9_216, 100_000] {
+            socket.set_send_buffer_size(requested).unwrap();
+            let before = socket.send_buffer_size().unwrap();
+            make_room_for_datagram(&socket).unwrap();
+            let after = socket.send_buffer_size().unwrap();
+            assert!(after >= 65_507, "{after}");
+            assert_eq!(after == before, requested == 100_000, "{before} became {after}");
+        }
     }
 
     #[test]
