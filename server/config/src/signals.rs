@@ -148,7 +148,8 @@ fn forward_reload() {
     }
 }
 
-/// Calls `handler` for each termination signal: Ctrl-C, and on Unix also `SIGTERM` and `SIGHUP`.
+/// Calls `handler` for each termination signal. These are Ctrl-C, `SIGTERM` and `SIGHUP` on Unix. On Windows they are Ctrl-C,
+/// Ctrl-Break, the closing of the console, and the shutdown of the system.
 ///
 /// # Errors
 ///
@@ -308,22 +309,58 @@ mod system {
 #[cfg(windows)]
 mod system {
     use std::io;
+    use std::sync::Arc;
 
-    pub(super) use tokio::signal::windows::CtrlC as Signal;
-    use tokio::signal::windows::ctrl_c;
+    use tokio::signal::windows::{self, CtrlBreak, CtrlC, CtrlClose, CtrlShutdown};
 
-    use super::{Handler, StopHandler, count_signals};
+    use super::{Handler, Stop, StopHandler, count_signals};
+
+    /// A subscription to one of the console's events, each of which has a type of its own in tokio.
+    pub(super) enum Signal {
+        /// The user has pressed Ctrl-C.
+        Interrupt(CtrlC),
+        /// The user has pressed Ctrl-Break, or a supervisor has sent that event to a process group.
+        Break(CtrlBreak),
+        /// The console's window closes. Windows ends the process a few seconds later.
+        Close(CtrlClose),
+        /// The system shuts down. Windows tells this only to services.
+        Shutdown(CtrlShutdown),
+    }
+
+    impl Signal {
+        pub(super) async fn recv(&mut self) -> Option<()> {
+            match self {
+                Self::Interrupt(events) => events.recv().await,
+                Self::Break(events) => events.recv().await,
+                Self::Close(events) => events.recv().await,
+                Self::Shutdown(events) => events.recv().await,
+            }
+        }
+    }
 
     pub(super) fn handlers(
         end: &StopHandler,
         _: Option<Handler>,
     ) -> io::Result<Vec<(Signal, Handler)>> {
-        Ok(vec![(ctrl_c()?, count_signals(end))])
+        let counted = count_signals(end);
+        let end = Arc::clone(end);
+        // Like a hangup on Unix, a closed window after a Ctrl-C does not mean that the user accepts losses.
+        let uncounted: Handler = Arc::new(move || end(Stop::Gracefully));
+        subscribe(counted, uncounted)
     }
 
     pub(super) fn cleanup_handlers() -> io::Result<Vec<(Signal, Handler)>> {
-        let exit: Handler = std::sync::Arc::new(|| super::exit_interrupted());
-        Ok(vec![(ctrl_c()?, exit)])
+        let exit: Handler = Arc::new(|| super::exit_interrupted());
+        subscribe(Arc::clone(&exit), exit)
+    }
+
+    fn subscribe(on_key: Handler, on_close: Handler) -> io::Result<Vec<(Signal, Handler)>> {
+        Ok(vec![
+            (Signal::Interrupt(windows::ctrl_c()?), Arc::clone(&on_key)),
+            (Signal::Break(windows::ctrl_break()?), on_key),
+            (Signal::Close(windows::ctrl_close()?), Arc::clone(&on_close)),
+            (Signal::Shutdown(windows::ctrl_shutdown()?), on_close),
+        ])
     }
 }
 
