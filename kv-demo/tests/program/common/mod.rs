@@ -9,7 +9,8 @@ use std::fs::File;
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use kv_demo::members::NodeClient;
@@ -21,7 +22,21 @@ use tempfile::TempDir;
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) fn binary() -> Command {
+    restore_interrupts();
     Command::new(env!("CARGO_BIN_EXE_kv-demo"))
+}
+
+/// Gives the children of this process the default action for `SIGINT`.
+///
+/// A shell starts background jobs with that signal ignored. The program would inherit that and honour it, so no test could
+/// interrupt the program. A handler, in contrast, is not inherited. This handler ends the tests as the default action does.
+fn restore_interrupts() {
+    static RESTORED: Once = Once::new();
+    RESTORED.call_once(|| {
+        let is_default = Arc::new(AtomicBool::new(true));
+        signal_hook::flag::register_conditional_default(signal_hook::consts::SIGINT, is_default)
+            .unwrap();
+    });
 }
 
 /// Temporary folder of one test, removed on drop.
