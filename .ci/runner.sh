@@ -73,7 +73,7 @@ main() {
 list_steps() {
     awk 'FNR == 2 { print (NR == 2 ? "" : "\n") substr($0, 3) }
         /^step_[a-z_]+\(\)/ { name = substr($1, 6, length($1) - 7); gsub(/_/, "-", name); printf "  %-18s %s\n", name, substr(above, 3) }
-        { above = $0 }' .ci/steps/{setup,lints,rust,processes,long}.sh
+        { above = $0 }' .ci/steps/{setup,lints,rust,processes,long,platforms}.sh
 }
 
 is_whole() { [ "${RUMORMILL_WHOLE:-0}" != 0 ]; }

@@ -152,26 +152,6 @@ step_explore_long() {
     check "$DEBUG_DIR/sim" explore --long
 }
 
-# The libraries and the lab's program type-check for macOS and Windows.
-step_platforms() {
-    local target
-    use_checks_directory
-    # No C compiler for these targets is installed, so this also fails if one of the packages comes to need C code.
-    for target in "${OTHER_SYSTEMS[@]}"; do
-        check cargo check "${LIBRARIES[@]/#/--package=}" --package kv-lab --target "$target"
-    done
-}
-
-# The pinned seeds give the same runs on 32-bit x86.
-step_replay() {
-    use_checks_directory
-    # Optimising the simulator's tests would take much longer than these few runs do.
-    cargo test --package rumormill-sim --test it --target "$TARGET_32_BIT" --config "target.$TARGET_32_BIT.linker='rust-lld'" \
-        --config profile.dev.package.rumormill.opt-level=0 --config profile.dev.package.rumormill-sim.opt-level=0 \
-        -- replay::pinned | tee "$OUT/replay.log"
-    grep -q '^test replay::pinned.* ok$' "$OUT/replay.log" || fail "the test of the pinned seeds did not run"
-}
-
 # The libraries have fitting licences, build with the oldest Rust, and work as packages and as git dependencies.
 step_packages() {
     local oldest

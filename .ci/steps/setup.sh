@@ -10,21 +10,23 @@ DEBIAN_PACKAGES=(
     update-ca-certificates:ca-certificates valgrind:valgrind
 )
 
-OTHER_SYSTEMS=(aarch64-apple-darwin x86_64-pc-windows-msvc)
-# Rust brings the C library and the linker for this target, and a 64-bit Linux runs its programs.
-TARGET_32_BIT=i686-unknown-linux-musl
-
 # Installs Rust's components, and as root on Debian the missing packages.
 step_tools() {
     rustup component add rustfmt clippy
-    rustup target add thumbv7em-none-eabihf wasm32-unknown-unknown "${OTHER_SYSTEMS[@]}" "$TARGET_32_BIT"
+    rustup target add thumbv7em-none-eabihf wasm32-unknown-unknown
 
+    local modules=()
+    python3 -c 'import ensurepip' 2>/dev/null || modules+=(:python3-venv)
+    python3 -c 'import yaml' 2>/dev/null || /usr/bin/python3 -c 'import yaml' 2>/dev/null || modules+=(:python3-yaml)
+    install_packages "${DEBIAN_PACKAGES[@]}" "${modules[@]}"
+}
+
+# Installs each package whose program is missing, or that names no program. The subshell keeps the trap from the caller.
+install_packages() ( # [PROGRAM]:PACKAGE...
     local entry missing=() policy=/usr/sbin/policy-rc.d
-    for entry in "${DEBIAN_PACKAGES[@]}"; do
+    for entry in "$@"; do
         command -v "${entry%:*}" >/dev/null || missing+=("${entry#*:}")
     done
-    python3 -c 'import ensurepip' 2>/dev/null || missing+=(python3-venv)
-    python3 -c 'import yaml' 2>/dev/null || /usr/bin/python3 -c 'import yaml' 2>/dev/null || missing+=(python3-yaml)
     if [ "${#missing[@]}" = 0 ]; then return; fi
     if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then
         echo "some steps will fail without these packages of Debian: ${missing[*]}"
@@ -38,7 +40,7 @@ step_tools() {
     fi
     apt-get update -qq
     DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends "${missing[@]}" >/dev/null
-}
+)
 
 # The clone has the commits of all releases.
 step_history() {
