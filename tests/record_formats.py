@@ -2,8 +2,8 @@
 """Lets a released program write the files for the tests of old formats, and copies them into the repository.
 
 Run this once after each release, with `.ci/run record-formats`. The tests that read the files are in
-server/node/src/disk/tests.rs, server/node/src/services/saved.rs, server/node/src/node/uptime_file.rs and
-server/cell/src/disk/formats.rs.
+server/node/src/disk/tests.rs, server/node/src/services/saved.rs, server/node/src/node/uptime_file.rs,
+server/cell/src/disk/formats.rs and kv-demo/src/default_name.rs.
 """
 
 import json
@@ -12,7 +12,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from harness import Context, expect, main, wait_until
+from harness import Context, enter_namespaces, expect, main, run, wait_until
 
 ROOT = Path(__file__).resolve().parents[1]
 # A node retires at least 32 writers at a time.
@@ -34,6 +34,14 @@ def node_store(context: Context) -> None:
     """A node's directory with each type of value, tombstones, stripped values, a ledger, an address book and a service."""
     target, data = folder_of_release(context, "server/node/tests/stores"), context.folder / "data"
     node = context.node("alpha", data_dir=data)
+    node.wait_ready()
+    # A copied store that runs without voting gets the key `idle copy`.
+    expect(node.stop() == 0, "the node did not stop cleanly")
+    shutil.copyfile(data / "store.redb", data / "copy")
+    (data / "copy").replace(data / "store.redb")
+    # The address book saves the seeds, among which a node may find itself.
+    node.join = [node]
+    node.start()
     node.wait_ready()
     client = node.redis()
     for command in [
@@ -103,5 +111,20 @@ def cell_directory(context: Context) -> None:
     (target / "cell.journal").write_bytes((server.data_dir / "cell.journal").read_bytes().rstrip(b"\0"))
 
 
+def default_name(context: Context) -> None:
+    """The choice of a node without a name, whose seed is on another network than the default route."""
+    enter_namespaces(network=True)
+    target, data = folder_of_release(context, "kv-demo/tests/directories"), context.folder / "data"
+    for interface, address in ("nat0", "10.0.2.15/24"), ("eth1", "192.168.56.2/24"):
+        run("ip", "link", "add", interface, "up", "type", "bridge")
+        run("ip", "addr", "add", address, "dev", interface)
+    run("ip", "route", "add", "default", "via", "10.0.2.2")
+    context.spawn("node", context.program, "node", "--data-dir", data, "--join", "192.168.56.1")
+    wait_until((data / "default-name").exists, "the node has chosen its name")
+
+    target.mkdir(parents=True)
+    shutil.copyfile(data / "default-name", target / "default-name")
+
+
 if __name__ == "__main__":
-    main(cell_directory, node_store)
+    main(cell_directory, node_store, default_name)
