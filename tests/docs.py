@@ -43,6 +43,8 @@ SIM_WALKS = {"simulations", "benchmarks"}
 # Page or section, pattern for its commands, and the file that runs them, perhaps with smaller numbers.
 ELSEWHERE = [
     ("README.md", r"^cargo (quick|test --workspace|run --locked -p kv-lab -- experiment|install cargo-fuzz)|^mkdir -p fuzz/", ".ci/run"),
+    ("README.md", r"^cargo install .* --profile light", ".ci/steps/long.sh"),
+    ("docs/tutorials/operators.md", r"^cargo install .* --profile light", ".ci/steps/long.sh"),
     ("README.md#link-the-core-into-a-runtime", r"^cargo |^cp ", "tests/rust_tutorial.py"),
     ("docs/tutorials/rust.md", r"", "tests/rust_tutorial.py"),
     ("docs/README.md", r"^mdbook build", "tests/book.py"),
@@ -58,8 +60,6 @@ ELSEWHERE = [
 
 # Page or section, pattern for its commands, and the reason.
 NOT_RUN = [
-    ("README.md", r"^cargo install", "builds the program that all other commands run, a second time"),
-    ("docs/tutorials/operators.md", r"^cargo install", "builds the program that all other commands run, a second time"),
     ("docs/how-to/deploying.md", r"^docker |^curl 'http://127.0.0.1:3050", "needs a Docker engine; deploy/test.sh runs the image without one"),
     ("docs/how-to/deploying.md", r"^kubectl ", "needs Kubernetes; deploy/check.py gives the manifests' flags to the program"),
     ("docs/how-to/deploying.md", r"sudo |^journalctl", "changes this machine's systemd; deploy/check.py verifies the units"),

@@ -74,6 +74,17 @@ step_optimised() {
     check cmp "$OUT/debug.json" "$OUT/release.json"
 }
 
+# The README's light build installs, follows the README and the tutorial, survives kills, and works beside the optimised build.
+step_light() {
+    local light=$OUT/light/bin/kv-demo
+    needs_program release
+    cargo install --locked --path kv-demo --profile light --root "$OUT/light"
+    check tests/light_build.py "$light" --optimised "$KV"
+    check tests/docs.py "$light" --only readme,tutorial
+    check tests/crash.py "$light" --times 2
+    check tests/cell.py "$light" --times 2
+}
+
 # Benchmarks with limits, for an idle machine: the cost of a client in a crowd, and the latency of writes.
 step_timings() {
     needs released-program
