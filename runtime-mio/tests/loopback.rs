@@ -383,20 +383,26 @@ fn streams_beyond_the_limit_are_closed() {
 
 #[test]
 fn matching_mode_forwards_at_once_over_real_sockets() {
+    // The nodes must start in this mode, because they advertise the mode of their start. Members send copies at every tick to
+    // those that advertise `classic`. Like the ring and the repair, such a copy overtakes the bus on a slow machine.
+    let bus = Config {
+        rumor_mode: Mode::Matching,
+        find_links: Some(false),
+        floor: false,
+        repair: None,
+        rumor_piggyback: false,
+        ..fast()
+    };
     let mut world = world();
-    let keys: Vec<_> =
-        (0..5).map(|index| add(&mut world, &format!("n{index}"), "127.0.0.1:0")).collect();
+    let keys: Vec<_> = (0..5)
+        .map(|index| world.add(options(&format!("n{index}"), "127.0.0.1:0", bus.clone())).unwrap())
+        .collect();
     let addrs: Vec<_> = keys.iter().map(|&key| world.local_addr(key)).collect();
     for (index, &key) in keys.iter().enumerate() {
         let ends = [index.checked_sub(1), Some(index + 1)];
         let neighbors = ends.into_iter().flatten().filter_map(|end| addrs.get(end).copied());
-        let config = Config {
-            rumor_mode: Mode::Matching,
-            neighbors: neighbors.collect(),
-            rumor_piggyback: false,
-            ..fast()
-        };
-        let params = Params::try_from(config).unwrap();
+        let params =
+            Params::try_from(Config { neighbors: neighbors.collect(), ..bus.clone() }).unwrap();
         world.call(key, |node, now| node.set_params(now, params));
         join(&mut world, key, addrs[0]);
     }
