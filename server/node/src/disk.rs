@@ -9,7 +9,7 @@ mod backup;
 mod progress;
 mod sort;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod writer;
 
 use std::borrow::Cow;

@@ -108,6 +108,31 @@ fn the_address_book_of_release_0_1_7_is_read() {
     assert_eq!(content.address_book, ADDRESS_BOOK);
 }
 
+/// The address book in the store of release 0.1.8: a seed, the node's own address, a live node, a live server, and a node
+/// that has left.
+pub(crate) const ADDRESS_BOOK_OF_0_1_8: &[u8] = b"\x02\
+    \x01\x0f127.0.0.1:14421\
+    \x0f127.0.0.1:14421\
+    \x04beta\x0f127.0.0.1:12561\x00\x80\xa3\x05\
+    \x06server\x0f127.0.0.1:10213\x01\x80\xa3\x05\
+    \x07visitor\x0f127.0.0.1:10544\x02\xf3\xa1\x05";
+
+#[test]
+fn the_address_book_and_the_idle_copy_of_release_0_1_8_are_read() {
+    /// The creation time of the original file, to which both the address book and the id of a copy are tied.
+    const CREATED: &str = "1799036409053967219";
+
+    let folder = tempdir().unwrap();
+    let path = folder.path().join(FILE);
+    fs::write(&path, include_bytes!("../../tests/stores/0.1.8/store.redb")).unwrap();
+    let content = read_content(&Database::create(&path).unwrap(), CREATED).unwrap();
+    assert_eq!(content.address_book, ADDRESS_BOOK_OF_0_1_8);
+    assert!(content.is_copy);
+    assert_eq!(content.idle_copy_id, "copy-ecd5a8c4");
+    // With another id, the upgraded node would no longer know that this copy has never voted.
+    assert_eq!(copy_id(CREATED, content.position.unwrap().database), content.idle_copy_id);
+}
+
 #[test]
 fn writes_survive_a_restart_with_every_fsync_policy() {
     for fsync in [Fsync::Always, Fsync::Everysec, Fsync::No] {

@@ -369,6 +369,26 @@ mod tests {
     }
 
     #[test]
+    fn the_address_book_of_release_0_1_8_is_decoded_whole() {
+        let address_book =
+            decode(Instant::ZERO, crate::disk::tests::ADDRESS_BOOK_OF_0_1_8).unwrap();
+        assert_eq!(address_book.seeds, Some(["127.0.0.1:14421".to_owned()].into()));
+        assert_eq!(address_book.own_addr, "127.0.0.1:14421".parse().ok());
+        let describe = |(name, entry): (&NodeName, &AddressBookEntry)| {
+            let remaining = entry.expires_at.unwrap().saturating_since(Instant::ZERO);
+            format!("{} {} {:?} {remaining:?}", names::text(name), entry.addr, entry.kind)
+        };
+        assert_eq!(
+            address_book.entries.iter().map(describe).collect::<Vec<_>>(),
+            [
+                "beta 127.0.0.1:12561 Node 86400s",
+                "server 127.0.0.1:10213 Server 86400s",
+                "visitor 127.0.0.1:10544 Departed 86259s",
+            ]
+        );
+    }
+
+    #[test]
     fn an_absent_member_expires_by_the_running_time_of_several_starts() {
         let restart =
             |saved, seconds| run_alone(AddressBook::restore(Instant::ZERO, saved), seconds);

@@ -70,11 +70,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_of_release_0_1_7_is_read() {
+    fn the_files_of_the_releases_are_read() {
         let folder = tempfile::tempdir().unwrap();
-        fs::write(folder.path().join(FILE), include_bytes!("../../tests/stores/0.1.7/node.uptime"))
-            .unwrap();
-        assert_eq!(UptimeFile::read(folder.path()).since, Duration::from_millis(1_798_869_622_149));
+        for (file, since_ms) in [
+            (include_str!("../../tests/stores/0.1.7/node.uptime"), 1_798_869_622_149),
+            (include_str!("../../tests/stores/0.1.8/node.uptime"), 1_799_036_398_940),
+        ] {
+            fs::write(folder.path().join(FILE), file).unwrap();
+            assert_eq!(UptimeFile::read(folder.path()).since, Duration::from_millis(since_ms));
+        }
     }
 
     #[test]
