@@ -515,7 +515,7 @@ fn join_hosts_joins_names_and_addresses_and_rejects_a_malformed_seed() {
 
 /// The seed is reached at an address that it does not advertise, as if through a load balancer.
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg(any(target_os = "linux", windows))]
 fn a_hanging_lookup_delays_no_other_name_and_a_name_that_has_answered_is_not_joined_again() {
     use std::sync::atomic::{AtomicU32, Ordering};
     use std::sync::{Arc, Barrier};
