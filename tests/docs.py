@@ -42,7 +42,7 @@ SIM_WALKS = {"simulations", "benchmarks"}
 
 # Page or section, pattern for its commands, and the file that runs them, perhaps with smaller numbers.
 ELSEWHERE = [
-    ("README.md", r"^cargo (quick|test --workspace|run --locked -p kv-lab -- experiment|install cargo-fuzz)|^mkdir -p fuzz/", ".ci/run"),
+    ("README.md", r"^cargo (quick|all-tests|test --workspace|run --locked -p kv-lab -- experiment|install cargo-fuzz)|^mkdir -p fuzz/", ".ci/run"),
     ("README.md", r"^cargo install .* --profile light", ".ci/steps/long.sh"),
     ("docs/tutorials/operators.md", r"^cargo install .* --profile light", ".ci/steps/long.sh"),
     ("README.md#link-the-core-into-a-runtime", r"^cargo |^cp ", "tests/rust_tutorial.py"),
@@ -53,7 +53,7 @@ ELSEWHERE = [
     ("docs/how-to/experiment.md", r"^kv-demo experiment --hosts", "tests/hosts_ssh.sh"),
     ("docs/how-to/experiment.md#run-a-topology-by-hand", r"^kv-demo topology|kv-demo node --config cube|^curl", "tests/two_hosts.sh"),
     ("docs/validation.md", r"-- fields", "runtime-sim/tests/fields.rs"),
-    ("docs/hacking.md", r"^cargo (test|quick|build)|^runtime-mio/tests/|^tests/crash.py|sim (mutants|explore)", ".ci/run"),
+    ("docs/hacking.md", r"^cargo (test|quick|all-tests|build)|^runtime-mio/tests/|^tests/crash.py|sim (mutants|explore)", ".ci/run"),
     ("docs/hacking.md", r"^cd fuzz|^mkdir -p found|fuzz run", ".ci/run"),
     ("docs/how-to/migrating.md", r"^kv-demo import", "tests/redis/import.py"),
 ]

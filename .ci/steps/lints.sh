@@ -78,15 +78,11 @@ use_checks_directory() {
 
 # Clippy finds nothing.
 step_clippy() {
-    local folder
     use_checks_directory
     check cargo clippy --workspace --all-targets -- -D warnings
-    # The image has no laboratory, and users of the simulator do not get our test tools.
-    check cargo clippy --package kv-demo --no-default-features --bins -- -D warnings
+    # Users of the simulator do not get our test tools.
     check cargo clippy --package rumormill-sim --no-default-features -- -D warnings
-    for folder in lab/compare lab/footprint lab/networks/drivers/rumormill lab/regressions lab/worlds tests/repository; do
-        check cargo clippy --manifest-path "$folder/Cargo.toml" --locked --all-targets -- -D warnings
-    done
+    check cargo clippy --manifest-path tests/repository/Cargo.toml --locked --all-targets -- -D warnings
 }
 
 # The core and the groups compile without an operating system.

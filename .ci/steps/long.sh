@@ -61,6 +61,15 @@ step_lab() {
     test -s "$OUT/lab-suite/report.html"
 }
 
+# Clippy finds nothing in the benchmarks that are separate workspaces.
+step_lab_lints() {
+    local folder
+    use_checks_directory
+    for folder in lab/compare lab/footprint lab/networks/drivers/rumormill lab/regressions lab/worlds; do
+        check cargo clippy --manifest-path "$folder/Cargo.toml" --locked --all-targets -- -D warnings
+    done
+}
+
 # The optimised program runs the experiment, and in virtual time gives the same bytes as the debug build.
 step_optimised() {
     local build
@@ -224,6 +233,9 @@ step_quic() {
 step_image() {
     needs_program release
     check deploy/test.sh "$KV"
+    # The image has no laboratory.
+    use_checks_directory
+    check cargo clippy --package kv-demo --no-default-features --bins -- -D warnings
 }
 
 # Nodes and a cell with the settings of the Kubernetes manifests serve their clients through restarts and scaling.
