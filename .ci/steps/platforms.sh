@@ -50,7 +50,7 @@ END
 step_arm() {
     install_packages qemu-aarch64:qemu-user
     export CARGO_TARGET_AARCH64_UNKNOWN_LINUX_MUSL_LINKER=rust-lld CARGO_TARGET_AARCH64_UNKNOWN_LINUX_MUSL_RUNNER=qemu-aarch64
-    # qemu runs unoptimised code so slowly that optimising everything repays the longer build. Only the examples stay out.
+    # qemu runs unoptimised code so slowly that optimising everything repays the longer build.
     export RUSTC_WRAPPER='' CARGO_PROFILE_DEV_OPT_LEVEL=1
     # The skipped test starts its own program again, which the host's kernel cannot execute.
     test_emulated aarch64-unknown-linux-musl --tests -- --skip the_variable_replaces_the_seeds

@@ -4,6 +4,8 @@
 # The README's test command passes.
 step_test() {
     needs build
+    # The alias selects the tests that the next line runs.
+    cargo all-tests --no-run --quiet
     cargo test --workspace ${KEEP_GOING:+--no-fail-fast}
 }
 

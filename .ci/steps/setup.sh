@@ -1,13 +1,14 @@
 # shellcheck shell=bash
 # Tools and builds, which run by themselves when another step needs them
 
-# Debian's packages, each after the program that shows whether it is installed. The scripts install their own clients.
+# Debian's packages, each after the program that shows whether it is installed. The scripts could install some of these
+# themselves, but several scripts run at once, and apt refuses to run twice.
 DEBIAN_PACKAGES=(
     buildah:buildah chromium:chromium curl:curl debootstrap:debootstrap dig:bind9-dnsutils faketime:faketime g++:g++ gcc:gcc
     go:golang-go ip:iproute2 mkfs.ext4:e2fsprogs musl-gcc:musl-tools nft:nftables node:nodejs npm:npm openssl:openssl
     prometheus-alertmanager:prometheus-alertmanager promtool:prometheus python3:python3 redis-server:redis-server
     serf:serf shellcheck:shellcheck ssh:openssh-client sshd:openssh-server strace:strace systemd-analyze:systemd
-    update-ca-certificates:ca-certificates valgrind:valgrind
+    update-ca-certificates:ca-certificates valgrind:valgrind chromedriver:chromium-driver dnsmasq:dnsmasq-base haproxy:haproxy
 )
 
 # Installs Rust's components, and as root on Debian the missing packages.
@@ -18,6 +19,7 @@ step_tools() {
     local modules=()
     python3 -c 'import ensurepip' 2>/dev/null || modules+=(:python3-venv)
     python3 -c 'import yaml' 2>/dev/null || /usr/bin/python3 -c 'import yaml' 2>/dev/null || modules+=(:python3-yaml)
+    /usr/bin/python3 -c 'import selenium' 2>/dev/null || modules+=(:python3-selenium :fonts-dejavu-core)
     install_packages "${DEBIAN_PACKAGES[@]}" "${modules[@]}"
 }
 
