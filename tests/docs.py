@@ -42,7 +42,7 @@ SIM_WALKS = {"simulations", "benchmarks"}
 
 # Page or section, pattern for its commands, and the file that runs them, perhaps with smaller numbers.
 ELSEWHERE = [
-    ("README.md", r"^cargo (quick|all-tests|test --workspace|run --locked -p kv-lab -- experiment|install cargo-fuzz)|^mkdir -p fuzz/", ".ci/run"),
+    ("README.md", r"^cargo (quick|test --workspace|run --locked -p kv-lab -- experiment|install cargo-fuzz)|^mkdir -p fuzz/", ".ci/run"),
     ("README.md", r"^cargo install .* --profile light", ".ci/steps/long.sh"),
     ("docs/tutorials/operators.md", r"^cargo install .* --profile light", ".ci/steps/long.sh"),
     ("README.md#link-the-core-into-a-runtime", r"^cargo |^cp ", "tests/rust_tutorial.py"),

@@ -32,7 +32,7 @@ pub struct NodeOptionsBuilder {
 impl NodeOptions {
     /// Starts from the settings of [`quick`](Self::quick), which suit a local network and repair lost broadcasts.
     ///
-    /// `name` must be unique in the cluster. `bind` is the address to listen on, in the form `HOST:PORT`. On Unix, an
+    /// `name` must be unique in the cluster. `bind` is the address to listen on, in the form `HOST:PORT`. An
     /// interface or a subnet can stand for the host, as in `eth1:7946` or `192.168.56.0/24:7946`.
     ///
     /// ```
@@ -95,7 +95,7 @@ impl NodeOptionsBuilder {
     /// Sets the `HOST:PORT` at which the others reach this member, if that is not the bound address, as behind NAT.
     /// Port 0 stands for the bound port.
     ///
-    /// On Unix, you can also give an interface or a subnet, such as `eth1` or `192.168.56.0/24`, so that one setting
+    /// You can also give an interface or a subnet, such as `eth1` or `192.168.56.0/24`, so that one setting
     /// serves all hosts. The port is optional after an interface, a subnet or a host name. A subnet must match a single
     /// interface. A host name other than `localhost` needs an address besides loopback, unless the member binds loopback.
     pub fn advertise(mut self, addr: &str) -> Self {

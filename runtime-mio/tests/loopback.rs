@@ -383,8 +383,8 @@ fn streams_beyond_the_limit_are_closed() {
 
 #[test]
 fn matching_mode_forwards_at_once_over_real_sockets() {
-    // The nodes must start in this mode, because they advertise the mode of their start. Members send copies at every tick to
-    // those that advertise `classic`. Like the ring and the repair, such a copy overtakes the bus on a slow machine.
+    // On a slow machine, any other path can be faster than the bus, so the ring and the repair are off. The nodes must also
+    // start in mode `matching`. They advertise the mode of their start, and a `classic` node gets copies from everybody.
     let bus = Config {
         rumor_mode: Mode::Matching,
         find_links: Some(false),

@@ -22,6 +22,9 @@ impl Node {
     ///
     /// Broadcast trees and pending requests for payloads stay. A link is dropped only if the new parameters do not want
     /// it. Only a change to or from [`Mode::Matching`](crate::Mode::Matching) discards all links and trees.
+    ///
+    /// This call does not tell the other members of a new mode. If you switch a node from `Classic` to `Matching`, they
+    /// still send it copies at every gossip tick. So create a node with the mode in which it will run.
     #[doc(alias("set_config", "reconfigure"))]
     pub fn set_params(&mut self, now: Instant, params: Params) {
         self.enter(now);

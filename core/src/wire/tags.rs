@@ -21,6 +21,7 @@
 //! | 02 | forwards broadcasts along links to its neighbours |
 //! | 04 | exchanges the differences between member tables |
 //! | 08 | is far from the anchor of its region |
+//! | 10, 20 | (reserved) |
 //! | 40 | relays broadcasts |
 //! | 80 | is an anchor |
 //!
