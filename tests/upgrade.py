@@ -36,6 +36,8 @@ PAUSE_S = 0.02
 MEDIAN_MAX_S = 0.5
 WITHIN_S = 35
 START_WITHIN_S = 30
+# Time after which the gossip about a join has ended.
+GOSSIPED_WITHIN_S = 5
 # How many of the eight are old, and the modes that they take in turn.
 CLUSTERS = [(old, modes) for old in (4, 1, 7) for modes in (["classic"], ["matching"])]
 CLUSTERS.append((4, ["classic", "matching"]))
@@ -117,10 +119,23 @@ class Cluster:
                 self.write(1)
             self.write(KEYS // 4 - len(half))
 
-    def run(self, is_timed, scene=upgrade):
+    def join_again(self):
+        """Lets each node join again that has missed the gossip about a member.
+
+        A cluster that exchanges no states cannot repair its member lists. No key is written yet, so this spreads none.
+        """
+        deadline = time.monotonic() + GOSSIPED_WITHIN_S
+        while (strangers := [node for node in self.nodes if not node.sees(NODES)]) and time.monotonic() < deadline:
+            time.sleep(0.1)
+        for node in strangers:
+            print(f"{node.name} joins again:", node.cli("join", *(it.gossip_address for it in self.nodes if it is not node)).text)
+
+    def run(self, is_timed, scene=upgrade, exchanges_states=True):
         try:
             for node in self.nodes:
                 node.start()
+            if not exchanges_states:
+                self.join_again()
             wait_until(lambda: all(node.sees(NODES) for node in self.nodes), f"all see all ({self.name})", START_WITHIN_S, 0.1)
             scene(self)
             while self.lacking:
@@ -149,7 +164,7 @@ def lossy(programs, folder, is_timed):
     file.write_text(f"[defaults]\npush_pull_interval_ms = 0\n{nodes}")
     for node in cluster.nodes:
         node.flags += ["--config", str(file)]
-    return cluster.run(is_timed, lambda cluster: cluster.write(LOSSY_KEYS))
+    return cluster.run(is_timed, lambda cluster: cluster.write(LOSSY_KEYS), exchanges_states=False)
 
 
 def lose():
