@@ -2,9 +2,19 @@
 
 from .access import AccessFile, Certificate
 from .cell import Cell
-from .checks import TIMEOUT_S, Failure, expect, wait_until
+from .checks import TIMEOUT_S, Failure, expect, expect_throughout, wait_until
 from .cleanup import scratch_folder
 from .commands import Output, run
+from .hosts import (
+    Host,
+    connect,
+    connect_by_switch,
+    expect_cluster,
+    make_hosts,
+    make_lan,
+    set_host_names,
+    virtual_machines,
+)
 from .http_client import HttpConnection, Response, request
 from .metrics import Metrics
 from .namespaces import enter_namespaces
@@ -23,6 +33,7 @@ __all__ = [
     "Certificate",
     "Context",
     "Failure",
+    "Host",
     "HttpConnection",
     "Metrics",
     "Node",
@@ -32,11 +43,17 @@ __all__ = [
     "RedisError",
     "Response",
     "Server",
+    "connect",
+    "connect_by_switch",
     "enter_namespaces",
     "expect",
+    "expect_cluster",
+    "expect_throughout",
     "free_port",
     "free_ports",
     "main",
+    "make_hosts",
+    "make_lan",
     "print_log_tails",
     "request",
     "require",
@@ -44,6 +61,8 @@ __all__ = [
     "require_root",
     "run",
     "scratch_folder",
+    "set_host_names",
     "skip",
+    "virtual_machines",
     "wait_until",
 ]

@@ -36,3 +36,11 @@ def wait_until(
             raise Failure(f"timed out after {timeout:g} s waiting until: {what() if callable(what) else what}")
         time.sleep(interval)
     return value
+
+
+def expect_throughout(condition: Callable[[], object], what: str, seconds: float, interval: float = 0.2) -> None:
+    """Calls `condition` for `seconds`, and fails as soon as it is false. `what` describes the state that must last."""
+    deadline = time.monotonic() + seconds
+    while time.monotonic() < deadline:
+        expect(condition(), f"this did not hold for {seconds:g} s: {what}")
+        time.sleep(interval)
