@@ -42,6 +42,16 @@ step_guests() {
     check tests/guests.py "$KV"
 }
 
+# Addresses, default names and rejoining also work in the scenarios that must wait for timeouts.
+step_addresses_long() {
+    needs_program
+    check tests/address_moves.py "$KV"
+    check tests/default_names.py "$KV"
+    check tests/own_seeds.py "$KV"
+    check tests/lan_discovery.py "$KV"
+    check tests/rejoining.py "$KV"
+}
+
 # The package works on a clean Debian.
 step_debian() {
     needs_program

@@ -162,6 +162,15 @@ step_secured_clients() {
 step_addresses() {
     needs_program
     check tests/addresses.py "$KV"
+    check tests/address_selectors.py "$KV"
+    # The long part `addresses-long` runs all scenarios of these scripts.
+    check tests/address_moves.py "$KV" retired-seed gateway-with-tunnels ping-after-leave first-joiner-dials-vpn \
+        dialled-at-floating-address dialled-through-router
+    check tests/default_names.py "$KV" seed-lists-its-bridge borrowed-address bridge-before-lease late-network-in-lima \
+        late-seed-in-virtualbox late-seed-in-lima late-seed-behind-unknown-nat seed-behind-overlay
+    check tests/own_seeds.py "$KV" own-name-on-two-networks own-name-with-ipv6 one-port-at-two-addresses \
+        seed-with-nonlocal-bind
+    check tests/lan_discovery.py "$KV" saved-members-behind-vpn
 }
 
 # Nodes work behind NAT, with two addresses, and with a new address.
