@@ -23,7 +23,7 @@ use ureq::{Body, ResponseExt as _, SendBody, Timeout};
 
 use self::raw::RawResponse;
 pub(crate) use self::release::explain_old_release;
-use crate::connection::{self, http_flag, root_url};
+use crate::connection::{self, http_flag, proxy_hint, root_url};
 use crate::routing;
 
 /// Timeout for connecting, and for answers that need no waiting.
@@ -40,8 +40,9 @@ const VERSION: &str = "kv-version";
 pub enum RequestError {
     /// The connection failed.
     #[error(
-        "no node answers at {} ({reason}): start one, or give its address with --http or KV_DEMO_ADDR",
-        root_url(door)
+        "no node answers at {} ({reason}): start one, or give its address with --http or KV_DEMO_ADDR{}",
+        root_url(door),
+        proxy_hint(door)
     )]
     Unreachable {
         /// Address of the node.
@@ -51,15 +52,20 @@ pub enum RequestError {
     },
     /// The server accepted the connection, but did not answer in time.
     #[error(
-        "timeout: the server at {} accepted the connection, but did not answer. It may be stopped or overloaded: try again in a moment",
-        root_url(door)
+        "timeout: the server at {} accepted the connection, but did not answer. It may be stopped or overloaded: try again in a moment{}",
+        root_url(door),
+        proxy_hint(door)
     )]
     Late {
         /// Address of the node.
         door: SeedAddr,
     },
     /// The response does not come from a node of this version.
-    #[error("the server at {} is not a kv-demo node of this version ({reason})", root_url(door))]
+    #[error(
+        "the server at {} is not a kv-demo node of this version ({reason}){}",
+        root_url(door),
+        proxy_hint(door)
+    )]
     Stranger {
         /// Address of the node.
         door: SeedAddr,
@@ -109,7 +115,9 @@ impl NodeClient {
     /// Creates a client whose requests may take up to `timeout`.
     #[must_use]
     pub fn with_timeout(addr: impl Into<SeedAddr>, timeout: Duration) -> Self {
+        let addr = addr.into();
         let config = ureq::Agent::config_builder()
+            .proxy(connection::proxy_for(&addr))
             .timeout_connect(Some(TIMEOUT))
             .timeout_global(Some(timeout))
             .http_status_as_error(false);
@@ -127,7 +135,7 @@ impl NodeClient {
             None => config,
         };
         let config = config.build();
-        Self { addr: addr.into(), agent: connection::agent(config) }
+        Self { addr, agent: connection::agent(config) }
     }
 
     // Methods of released versions.

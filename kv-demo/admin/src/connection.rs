@@ -1,4 +1,4 @@
-//! The TLS settings and the token with which the commands of this process connect to servers.
+//! The TLS settings, the token and the proxy with which the commands of this process connect to servers.
 //!
 //! A process runs one command, so the settings hold for the whole process, as the variables do from which they may
 //! come. No request of a command can therefore forget TLS and send the token in clear.
@@ -6,7 +6,7 @@
 mod transport;
 
 use std::io::Write as _;
-use std::net::TcpStream;
+use std::net::{IpAddr, TcpStream};
 use std::sync::OnceLock;
 
 use kv_config::port_diagnosis;
@@ -15,6 +15,7 @@ use kv_config::{HTTP_TOKEN, SeedAddr};
 use rumormill_lock::Tls;
 use rumormill_lock::blocking::Client;
 use rumormill_lock::tls::explain_failure;
+use ureq::Proxy;
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{Connector as _, DefaultConnector};
 use zeroize::Zeroizing;
@@ -73,6 +74,36 @@ pub fn cell_client(addrs: &[SeedAddr]) -> Client {
     }
 }
 
+/// Returns the proxy of the environment, if requests to this address go through it.
+pub(crate) fn proxy_for(addr: &SeedAddr) -> Option<Proxy> {
+    // A proxy would take such an address for its own machine, so the command and its token would reach another node.
+    if is_this_machine(&addr.host) {
+        return None;
+    }
+    let url = root_url(addr).parse().ok()?;
+    Proxy::try_from_env().filter(|proxy| !proxy.is_no_proxy(&url))
+}
+
+/// Returns whether a host means the machine of whoever connects to it. No name is resolved.
+fn is_this_machine(host: &str) -> bool {
+    match host.parse().map(|ip: IpAddr| ip.to_canonical()) {
+        Ok(ip) => ip.is_loopback() || ip.is_unspecified(),
+        Err(_) => host.strip_suffix('.').unwrap_or(host).eq_ignore_ascii_case("localhost"),
+    }
+}
+
+/// Returns the end of an error message that names the proxy, without its password. It is empty if no proxy is used.
+pub(crate) fn proxy_hint(addr: &SeedAddr) -> String {
+    proxy_for(addr).map_or_else(String::new, |proxy| {
+        format!(
+            ". The request used the environment's proxy {}:{}: to connect directly, add {} to no_proxy",
+            proxy.host(),
+            proxy.port(),
+            addr.host
+        )
+    })
+}
+
 /// Creates the HTTP client for a node.
 pub(crate) fn agent(config: ureq::config::Config) -> ureq::Agent {
     let connector = DefaultConnector::new().chain(TlsConnector(tls()));
@@ -92,5 +123,22 @@ fn exchange_over_tls(
     match outcome {
         Err(error) if answer.is_empty() => Err(explain_failure(&error)),
         _ => Ok(answer),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn loopback_and_unspecified_hosts_mean_this_machine() {
+        let local =
+            ["localhost", "LocalHost.", "127.0.0.9", "::1", "::ffff:127.0.0.1", "0.0.0.0", "::"];
+        for host in local {
+            assert!(is_this_machine(host), "{host}");
+        }
+        for host in ["192.0.2.1", "2001:db8::1", "localhost.example.org", "db1"] {
+            assert!(!is_this_machine(host), "{host}");
+        }
     }
 }

@@ -10,7 +10,7 @@ use std::process::{Command, Output, Stdio};
 use serde_json::{Value, json};
 
 use crate::common::redis::Client;
-use crate::common::{Cell, Dir, Node, binary, free_ports, misuse, refusal, wait_for};
+use crate::common::{Cell, Dir, Node, binary, free_ports, misuse, refusal, strict_http, wait_for};
 
 /// What a command does at an address.
 #[derive(Clone, Copy, Debug)]
@@ -349,8 +349,9 @@ fn a_key_in_another_store_is_named_with_the_command_that_reaches_it() {
     assert!(
         std::fs::read_to_string(cluster.dir.path().join("all.json")).unwrap().contains("\"redis\"")
     );
-    let proxied =
-        ureq::get(format!("http://{node}/v1/redis/data")).header("x-forwarded-for", "192.0.2.1");
+    let proxied = strict_http()
+        .get(format!("http://{node}/v1/redis/data"))
+        .header("x-forwarded-for", "192.0.2.1");
     assert!(matches!(proxied.call(), Err(ureq::Error::StatusCode(403))));
 
     // One list of addresses serves all commands, but a silent address never changes the store.

@@ -3,12 +3,12 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use crate::common::redis::Client;
-use crate::common::{Dir, Node, free_ports, wait_for};
+use crate::common::{Dir, Node, free_ports, strict_http, wait_for};
 
 const WRITES: u64 = 60;
 
 fn put(node: &Node, path: &str, value: &[u8]) {
-    let answer = ureq::put(format!("http://{}{path}", node.http)).send(value).unwrap();
+    let answer = strict_http().put(format!("http://{}{path}", node.http)).send(value).unwrap();
     assert!(answer.status().is_success(), "{}", answer.status());
 }
 

@@ -35,6 +35,7 @@ mod nodes;
 mod operate;
 mod pages;
 mod pipes;
+mod proxies;
 mod redis_cells;
 mod redis_clients;
 mod redis_streams;

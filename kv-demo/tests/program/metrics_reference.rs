@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::net::SocketAddr;
 
-use crate::common::{Cell, Dir, Node, free_ports, wait_for};
+use crate::common::{Cell, Dir, Node, free_ports, strict_http, wait_for};
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/metrics.md");
 /// If this variable is set, the test rewrites the page.
@@ -47,7 +47,7 @@ struct Metric {
 /// Returns the metrics of a process, as soon as they contain `sample`.
 fn scrape(http: SocketAddr, sample: &str) -> String {
     wait_for(sample, || {
-        let mut response = ureq::get(format!("http://{http}/metrics")).call().ok()?;
+        let mut response = strict_http().get(format!("http://{http}/metrics")).call().ok()?;
         response.body_mut().read_to_string().ok().filter(|text| text.contains(sample))
     })
 }

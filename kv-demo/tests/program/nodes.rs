@@ -3,7 +3,7 @@
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 
-use crate::common::{Dir, Node, binary, free_ports, wait_for};
+use crate::common::{Dir, Node, binary, free_ports, lenient_http, strict_http, wait_for};
 use kv_demo::node::ChangeKind;
 
 #[test]
@@ -66,13 +66,7 @@ fn keys_are_paths_whose_values_are_bodies() {
     let b = Node::start(&dir, "b", &["--join", &a.join()]);
     a.wait_live(2);
     let put = |path: &str, body: &[u8]| {
-        let config = ureq::Agent::config_builder().http_status_as_error(false).build();
-        ureq::Agent::from(config)
-            .put(format!("http://{}{path}", a.http))
-            .send(body)
-            .unwrap()
-            .status()
-            .as_u16()
+        lenient_http().put(format!("http://{}{path}", a.http)).send(body).unwrap().status().as_u16()
     };
     let large = vec![b'x'; 1 << 20];
     assert_eq!(put("/kv/app/large", &large), 200);
@@ -102,8 +96,7 @@ fn a_blocking_read_returns_the_next_change_and_misses_none() {
     let b = Node::start(&dir, "b", &["--join", &a.join()]);
     a.wait_live(2);
     let wait = |path: &str, known: Option<&str>| {
-        let config = ureq::Agent::config_builder().http_status_as_error(false).build();
-        let mut request = ureq::Agent::from(config).get(format!("http://{}{path}", b.http));
+        let mut request = lenient_http().get(format!("http://{}{path}", b.http));
         if let Some(known) = known {
             request = request.header("kv-version", known);
         }
@@ -158,8 +151,7 @@ fn a_form_works_like_a_query_string() {
     let dir = Dir::new("forms");
     let a = Node::start(&dir, "a", &[]);
     let post = |path: &str, form: &[(&str, &str)]| {
-        let agent: ureq::Agent =
-            ureq::Agent::config_builder().http_status_as_error(false).build().into();
+        let agent = lenient_http();
         let url = format!("http://{}{path}", a.http);
         agent.post(url).send_form(form.iter().copied()).unwrap().status().as_u16()
     };
@@ -199,7 +191,7 @@ fn a_name_is_the_same_text_everywhere() {
     assert_eq!(a.state_of("München").as_deref(), Some("alive"));
     b.wait_change(ChangeKind::Joined, "München");
     a.wait_change(ChangeKind::Joined, "\u{202e}b\u{1b}[31m");
-    let stored = ureq::get(format!("http://{}/add?key=k&val=v", a.http)).call().unwrap();
+    let stored = strict_http().get(format!("http://{}/add?key=k&val=v", a.http)).call().unwrap();
     let version = stored.headers()["kv-version"].to_str().unwrap();
     assert!(version.ends_with(" by M%C3%BCnchen"), "{version}");
     let shown = |format| {

@@ -7,7 +7,7 @@ use std::process::{Output, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use crate::common::dns::Dns;
-use crate::common::{Dir, Node, binary, free_ports, refusal, wait_for};
+use crate::common::{Dir, Node, binary, free_ports, lenient_http, refusal, wait_for};
 use kv_demo::keys::{Fingerprint, KeyFile};
 use kv_demo::node::ChangeKind;
 use rumormill::Keyring;
@@ -172,8 +172,7 @@ fn operator_endpoints_refuse_web_pages() {
     assert_eq!(a.get("/leave").0, 405);
     assert_eq!(a.get("/join?seed=127.0.0.1:1").0, 405);
     assert_eq!(a.get("/keys").0, 403);
-    let config = ureq::Agent::config_builder().http_status_as_error(false).build();
-    let agent = ureq::Agent::from(config);
+    let agent = lenient_http();
     let url = format!("http://{}/leave", a.http);
     // A cross-site form, a cross-site script, and a page after DNS rebinding.
     let form = agent.post(&url).send_empty().unwrap();

@@ -4,7 +4,7 @@ use std::fs;
 use std::net::SocketAddr;
 
 use crate::common::redis::Client;
-use crate::common::{Cell, Dir, binary, free_ports, refusal, wait_for};
+use crate::common::{Cell, Dir, binary, free_ports, refusal, strict_http, wait_for};
 
 /// A cell of one server with a client of Redis.
 struct Served {
@@ -97,7 +97,7 @@ fn keys_go_when_the_memory_is_taken_and_all_can_see_it() {
     let http = served.cell.http;
     let top = binary().args(["top", &http.to_string()]).output().unwrap();
     assert!(String::from_utf8(top.stdout).unwrap().contains("(allkeys-lru)"));
-    let mut metrics = ureq::get(format!("http://{http}/metrics")).call().unwrap();
+    let mut metrics = strict_http().get(format!("http://{http}/metrics")).call().unwrap();
     let metrics = metrics.body_mut().read_to_string().unwrap();
     assert!(metrics.contains("rumormill_redis_max_bytes{policy=\"allkeys-lru\"} 1048576\n"));
     assert!(metrics.contains("rumormill_redis_clients 1\n"), "{metrics}");

@@ -9,7 +9,9 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::common::{Cell, Dir, Node, binary, refusal, signal_process, wait_for};
+use crate::common::{
+    Cell, Dir, Node, binary, lenient_http, refusal, signal_process, strict_http, wait_for,
+};
 
 /// What the node answers to a question in Consul's words.
 fn ask(node: &Node, path: &str) -> Value {
@@ -161,7 +163,7 @@ fn a_service_that_does_not_answer_is_not_found() {
     wait_found(&node, "listens", &[]);
     assert_eq!(found(&node, "reports"), [""; 0]);
     let report = format!("http://{}/v1/agent/check/pass/service%3Areports?note=well", node.http);
-    ureq::put(report).send_empty().unwrap();
+    strict_http().put(report).send_empty().unwrap();
     wait_found(&node, "reports", &["a"]);
     let ill = ask(&node, "health/state/critical");
     let ill: Vec<_> = ill.as_array().unwrap().iter().map(|it| &it["ServiceName"]).collect();
@@ -207,9 +209,8 @@ fn put(node: &Node, path: &str, body: &Value) -> (u16, String) {
 
 /// Sends `PUT` to a path below `/v1`.
 fn put_below(node: &Node, path: &str, body: &Value) -> (u16, String) {
-    let config = ureq::Agent::config_builder().http_status_as_error(false).build();
     let url = format!("http://{}/v1/{path}", node.http);
-    let mut answer = ureq::Agent::from(config).put(url).send(body.to_string()).unwrap();
+    let mut answer = lenient_http().put(url).send(body.to_string()).unwrap();
     (answer.status().as_u16(), answer.body_mut().read_to_string().unwrap())
 }
 
@@ -373,7 +374,7 @@ fn clients_wait_for_news_and_miss_none() {
     let dir = Dir::new("services-wait");
     let [a, b, _c] = three(&dir);
     let ask = |path: &str| {
-        let mut answer = ureq::get(format!("http://{}/v1/{path}", b.http)).call().unwrap();
+        let mut answer = strict_http().get(format!("http://{}/v1/{path}", b.http)).call().unwrap();
         let index: u64 = answer.headers()["x-consul-index"].to_str().unwrap().parse().unwrap();
         let body: Value =
             serde_json::from_str(&answer.body_mut().read_to_string().unwrap()).unwrap();
@@ -402,9 +403,15 @@ fn the_node_passes_keys_and_sessions_on_to_a_cell() {
     let cell = Cell::start(&dir);
     let node = Node::start(&dir, "n", &["--cell", &cell.http.to_string()]);
     let key = format!("http://{}/v1/kv/color", node.http);
-    wait_for("the cell serves", || ureq::put(&key).send("green").ok());
+    wait_for("the cell serves", || strict_http().put(&key).send("green").ok());
     assert_eq!(
-        ureq::get(format!("{key}?raw")).call().unwrap().body_mut().read_to_string().unwrap(),
+        strict_http()
+            .get(format!("{key}?raw"))
+            .call()
+            .unwrap()
+            .body_mut()
+            .read_to_string()
+            .unwrap(),
         "green"
     );
     let alone = Node::start(&dir, "alone", &[]);

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use kv_demo::members::NodeClient;
 use kv_demo::node::{ChangeKind, StatusView};
 
-use crate::common::{Cell, Dir, Node, binary, wait_for};
+use crate::common::{Cell, Dir, Node, binary, lenient_http, strict_http, wait_for};
 
 const HOSTILE: &str = "<img src=x onerror=alert(1)>\u{1b}[31m";
 
@@ -14,7 +14,7 @@ const BROWSER: &str = "text/html,application/xhtml+xml,application/xml;q=0.9,*/*
 
 /// The page that a browser gets at an address.
 fn page(http: SocketAddr) -> String {
-    let asked = ureq::get(format!("http://{http}/")).header("accept", BROWSER).call();
+    let asked = strict_http().get(format!("http://{http}/")).header("accept", BROWSER).call();
     asked.unwrap().body_mut().read_to_string().unwrap()
 }
 
@@ -35,7 +35,7 @@ fn browsers_get_a_page_and_all_others_the_help() {
     let dir = Dir::new("page");
     let a = Node::start(&dir, "a", &[]);
     let ask = |accept: &str| {
-        let request = ureq::get(format!("http://{}/", a.http)).header("accept", accept);
+        let request = strict_http().get(format!("http://{}/", a.http)).header("accept", accept);
         let mut answer = request.call().unwrap();
         (answer.body_mut().read_to_string().unwrap(), answer.headers().clone())
     };
@@ -82,7 +82,7 @@ fn names_and_keys_of_others_stay_text() {
     let view = status(&a);
     assert!(view.cluster.members.iter().any(|member| member.name == HOSTILE), "{view:?}");
     assert_eq!(view.store.unwrap().latest[0].key, "<script>\u{1b}");
-    let answer = ureq::get(format!("http://{}/status", a.http)).call().unwrap();
+    let answer = strict_http().get(format!("http://{}/status", a.http)).call().unwrap();
     assert_eq!(answer.headers()["content-type"], "application/json");
     assert_text_only(&page(a.http));
     let top = binary().args(["top", &a.http.to_string()]).output().unwrap();
@@ -144,8 +144,7 @@ fn a_cell_with_a_token_has_browsers_ask_their_reader_for_it() {
     let dir = Dir::new("cell-page-token");
     let token = dir.file("token", "s3cret");
     let cell = Cell::start_with(&dir, &["--http-token-file", token.to_str().unwrap()]);
-    let config = ureq::Agent::config_builder().http_status_as_error(false).build();
-    let agent = ureq::Agent::from(config);
+    let agent = lenient_http();
     let ask = |authorization: &str| {
         let ask = || {
             let request = agent.get(format!("http://{}/", cell.http)).header("accept", BROWSER);
@@ -177,12 +176,12 @@ fn a_server_of_a_cell_reports_its_members_as_a_node_does() {
 
     let rtt = wait_for("the server has probed the node", || client.rtt(None, "n").ok());
     assert_eq!((&*rtt.from, &*rtt.to), (&*view.node, "n"));
-    let unknown = ureq::get(format!("http://{}/rtt?to=b", cell.http));
+    let unknown = strict_http().get(format!("http://{}/rtt?to=b", cell.http));
     let mut unknown = unknown.config().http_status_as_error(false).build().call().unwrap();
     assert_eq!(unknown.status(), 404);
     let unknown = unknown.body_mut().read_to_string().unwrap();
     assert!(unknown.contains("no member is called b"), "{unknown}");
-    let mut metrics = ureq::get(format!("http://{}/metrics", cell.http)).call().unwrap();
+    let mut metrics = strict_http().get(format!("http://{}/metrics", cell.http)).call().unwrap();
     let metrics = metrics.body_mut().read_to_string().unwrap();
     assert!(metrics.contains("\nrumormill_undecryptable_total 0\n"), "{metrics}");
     assert!(!metrics.contains("rumormill_members{"), "the alerts would take the server for a node");

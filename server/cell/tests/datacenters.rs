@@ -83,7 +83,11 @@ impl Server {
     }
 
     fn ask_as(&self, token: &str, method: &str, path: &str, body: &str) -> Answer {
-        let agent = ureq::Agent::config_builder().http_status_as_error(false).build().new_agent();
+        let agent = ureq::Agent::config_builder()
+            .proxy(None)
+            .http_status_as_error(false)
+            .build()
+            .new_agent();
         let url = format!("http://{}/v1/{path}", self.port.addr());
         let request = ureq::http::Request::builder().method(method).uri(url);
         let request = request.header("x-consul-token", token).body(body.to_owned()).unwrap();

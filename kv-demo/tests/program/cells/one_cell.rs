@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
-use crate::common::{Cell, Dir, Node, binary, free_ports, signal_process, wait_for};
+use crate::common::{Cell, Dir, Node, binary, free_ports, lenient_http, signal_process, wait_for};
 
 /// A server of a cell; it is killed at the end of its test.
 struct Server {
@@ -50,6 +50,7 @@ impl Drop for Server {
 
 fn put(node: &Node, value: &str) -> u16 {
     let config = ureq::Agent::config_builder()
+        .proxy(None)
         .http_status_as_error(false)
         .timeout_global(Some(Duration::from_secs(20)))
         .build();
@@ -105,8 +106,7 @@ fn a_wrong_token_that_a_node_passes_on_is_one_guess() {
     let file = token.file("token", "s3cret");
     let cell = Cell::start_with(&dir, &["--http-token-file", file.to_str().unwrap()]);
     let node = Node::start(&dir, "n", &["--cell", &cell.http.to_string()]);
-    let config = ureq::Agent::config_builder().http_status_as_error(false).build();
-    let agent = ureq::Agent::from(config);
+    let agent = lenient_http();
     let put = |token: &str| {
         let request = agent.put(format!("http://{}/v1/kv/color", node.http));
         request.header("x-consul-token", token).send("green").unwrap().status().as_u16()
@@ -131,9 +131,8 @@ fn no_other_cell_stands_in_for_the_named_one() {
     wait_for("the other one serves", || other.status().contains("1 of 1").then_some(()));
     drop(named);
     assert_eq!(put(&node, "red"), 500);
-    let config = ureq::Agent::config_builder().http_status_as_error(false).build();
     let there = format!("http://{}/v1/kv/color", other.http);
-    assert_eq!(ureq::Agent::from(config).get(there).call().unwrap().status(), 404);
+    assert_eq!(lenient_http().get(there).call().unwrap().status(), 404);
 }
 
 #[test]
@@ -252,8 +251,7 @@ fn a_second_server_with_the_same_name_is_told_so_while_the_cell_is_founded() {
 fn sessions_take_a_ttl_of_one_second_if_the_operator_allows_it() {
     let dir = Dir::new("cell-short-ttl");
     let cell = Cell::start_with(&dir, &["--session-ttl-min", "1s"]);
-    let agent =
-        ureq::Agent::from(ureq::Agent::config_builder().http_status_as_error(false).build());
+    let agent = lenient_http();
     let create = |ttl: &str| {
         let response = agent
             .put(format!("http://{}/v1/session/create", cell.http))
@@ -271,8 +269,7 @@ fn probes_need_no_token_and_a_server_is_ready_once_its_cell_has_a_leader() {
     let join = format!("127.0.0.1:{port}");
     let flags = ["--expect", "2", "--join", &join, "--http-token-file", token.to_str().unwrap()];
     let first = Server::start(&dir, "a", port, &flags);
-    let agent =
-        ureq::Agent::from(ureq::Agent::config_builder().http_status_as_error(false).build());
+    let agent = lenient_http();
     let status = |path: &str| {
         let response = agent.get(format!("http://{}/{path}", first.http)).call();
         response.map_or(0, |response| response.status().as_u16())

@@ -39,6 +39,16 @@ fn restore_interrupts() {
     });
 }
 
+/// Returns an HTTP client for which a status of 400 or more is an error. It ignores the environment's proxy.
+pub(crate) fn strict_http() -> ureq::Agent {
+    ureq::Agent::config_builder().proxy(None).build().into()
+}
+
+/// Returns an HTTP client that accepts responses with any status. It ignores the environment's proxy.
+pub(crate) fn lenient_http() -> ureq::Agent {
+    ureq::Agent::config_builder().proxy(None).http_status_as_error(false).build().into()
+}
+
 /// Temporary folder of one test, removed on drop.
 pub(crate) struct Dir(TempDir);
 
@@ -172,8 +182,7 @@ impl Node {
 
     pub(crate) fn get_bytes(&self, path: &str) -> (u16, Vec<u8>) {
         let url = format!("http://{}{path}", self.http);
-        let config = ureq::Agent::config_builder().http_status_as_error(false).build();
-        let mut answer = ureq::Agent::from(config).get(url).call().unwrap();
+        let mut answer = lenient_http().get(url).call().unwrap();
         (answer.status().as_u16(), answer.body_mut().read_to_vec().unwrap())
     }
 
@@ -306,7 +315,8 @@ impl Cell {
 
     /// JSON body of a GET request to a path below `/v1`.
     pub(crate) fn ask(&self, path: &str) -> serde_json::Value {
-        let mut answer = ureq::get(format!("http://{}/v1/{path}", self.http)).call().unwrap();
+        let mut answer =
+            strict_http().get(format!("http://{}/v1/{path}", self.http)).call().unwrap();
         serde_json::from_str(&answer.body_mut().read_to_string().unwrap()).unwrap()
     }
 }

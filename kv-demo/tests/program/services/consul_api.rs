@@ -7,7 +7,7 @@ use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Name, Packet, QCLASS, QTYPE, Question, TYPE};
 
 use super::{ask, found, put, put_below, three, wait_found};
-use crate::common::{Dir, Node, free_ports, wait_for};
+use crate::common::{Dir, Node, free_ports, strict_http, wait_for};
 
 #[track_caller]
 fn change(node: &Node, path: &str, body: &Value) {
@@ -187,7 +187,8 @@ fn indexes_become_equal_at_all_nodes_and_rise_with_every_change() {
     let dir = Dir::new("consul-index");
     let indexes = |node: &Node| {
         PATHS.map(|path| -> u64 {
-            let answer = ureq::get(format!("http://{}/v1/{path}", node.http)).call().unwrap();
+            let answer =
+                strict_http().get(format!("http://{}/v1/{path}", node.http)).call().unwrap();
             answer.headers()["x-consul-index"].to_str().unwrap().parse().unwrap()
         })
     };

@@ -153,7 +153,11 @@ impl Cell {
             let port = http::serve(listener, &server, options).unwrap();
             (server, port)
         });
-        let agent = ureq::Agent::config_builder().http_status_as_error(false).build().new_agent();
+        let agent = ureq::Agent::config_builder()
+            .proxy(None)
+            .http_status_as_error(false)
+            .build()
+            .new_agent();
         Server { runtime, server, port, agent }
     }
 

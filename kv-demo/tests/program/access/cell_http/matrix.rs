@@ -4,6 +4,7 @@ use rumormill_coord::http::route_patterns;
 use serde_json::json;
 
 use super::{GuardedCell, TOKENS, request};
+use crate::common::strict_http;
 
 const EVERYBODY: &str = "nobody reader writer other metrics operate";
 const ANY_TOKEN: &str = "reader writer other metrics operate";
@@ -146,7 +147,8 @@ fn every_route_and_every_verb_admits_exactly_the_expected_tokens() {
 }
 
 fn a_browser_is_asked_for_a_token(cell: &GuardedCell) {
-    let page = || ureq::get(format!("http://{}/", cell.cell.http)).header("Accept", "text/html");
+    let page =
+        || strict_http().get(format!("http://{}/", cell.cell.http)).header("Accept", "text/html");
     assert!(matches!(page().call(), Err(ureq::Error::StatusCode(401))));
     // `me:secret-of-metrics`
     assert!(page().header("Authorization", "Basic bWU6c2VjcmV0LW9mLW1ldHJpY3M=").call().is_ok());

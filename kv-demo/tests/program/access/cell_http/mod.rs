@@ -9,7 +9,7 @@ use std::thread;
 use serde_json::{Value, json};
 
 use super::{AccessFiles, TOKENS, request, secret};
-use crate::common::{Cell, Dir, Node, binary, free_ports, refusal, wait_for};
+use crate::common::{Cell, Dir, Node, binary, free_ports, refusal, strict_http, wait_for};
 
 /// A cell of one server that has a leader, an access file and an audit log.
 struct GuardedCell {
@@ -99,7 +99,7 @@ fn the_audit_log_has_each_change_and_each_refusal_but_no_secret() {
     assert_eq!(cell.status("metrics", "POST /keys/use?key=4711"), 403);
     assert_eq!(cell.status("operate", "PUT /v1/operator/raft/voter?id=4711"), 409);
     let url = format!("http://{}/v1/kv/a/1", cell.cell.http);
-    assert!(ureq::delete(url).header("X-Forwarded-For", "192.0.2.7").call().is_err());
+    assert!(strict_http().delete(url).header("X-Forwarded-For", "192.0.2.7").call().is_err());
 
     let lines = cell.files.wait_for_audit(|line| line["operation"] == "DELETE /v1/kv");
     let describe = |line: &Value| {
