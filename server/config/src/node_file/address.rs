@@ -78,6 +78,9 @@ pub fn read_http_addr(text: &str) -> Result<SeedAddr, AddrFix> {
     let found =
         split(bare).and_then(|(host, port)| SeedAddr::from_parts(host, port.unwrap_or(HTTP_PORT)));
     found.ok_or_else(|| {
+        if is_list_with_blanks(text) {
+            return AddrFix(Fix::Commas);
+        }
         AddrFix::of_host(bare, "write it as host:port, such as 127.0.0.1:30500 or [::1]:30500")
     })
 }
@@ -156,6 +159,12 @@ pub(super) fn ends_in_number(host: &str) -> bool {
         }
 }
 
+/// Whether a text consists of several addresses with blanks between them. A host and a port are not such a list.
+fn is_list_with_blanks(text: &str) -> bool {
+    let words = || text.split_whitespace();
+    words().nth(1).is_some() && words().all(|word| strip_http(word).parse::<Seed>().is_ok())
+}
+
 /// Whether a character is a quotation mark: plain, or as used by text processors and web pages.
 pub(super) const fn is_quote(letter: char) -> bool {
     matches!(letter, '"' | '\'' | '\u{2018}'..='\u{201f}' | '\u{ab}' | '\u{bb}')
@@ -175,6 +184,8 @@ enum Fix {
     Brackets(SocketAddr, Option<Ipv6Addr>),
     /// An HTTP URL where a gossip address is needed.
     Gossip,
+    /// Several addresses that are separated by blanks.
+    Commas,
     /// Text with quotation marks that the shell did not remove, and the correct form.
     Quoted(&'static str),
     /// Any other text, and the correct form.
@@ -187,6 +198,9 @@ impl AddrFix {
         let text = text.trim();
         if text.starts_with("http://") || text.starts_with("https://") {
             return Self(Fix::Gossip);
+        }
+        if is_list_with_blanks(text) {
+            return Self(Fix::Commas);
         }
         Self::of_host(text.rsplit_once('/').map_or(text, |(_, place)| place), form)
     }
@@ -234,6 +248,7 @@ impl fmt::Display for AddrFix {
                 write!(f, "write {addr}, or [{whole}] if all of it is the address")
             }
             Fix::Gossip => f.write_str("this is an HTTP address: write the node's gossip address"),
+            Fix::Commas => f.write_str("a list needs commas between its addresses, not blanks"),
             Fix::Quoted(form) => write!(f, "leave the quotes out, and {form}"),
             Fix::Form(form) => f.write_str(form),
         }
@@ -297,6 +312,25 @@ mod tests {
             ("\u{201c}10.0.0.1:1\u{201d}", "leave the quotes out"),
         ] {
             assert!(refusal(text).contains(hint), "{text}: {}", refusal(text));
+        }
+    }
+
+    #[test]
+    fn a_list_with_blanks_is_refused_with_the_advice_to_use_commas() {
+        let advises_commas = |text: &str| {
+            let refusals = [
+                text.parse::<Seed>().unwrap_err().to_string(),
+                text.parse::<SeedAddr>().unwrap_err().to_string(),
+                read_addr(text, 7).unwrap_err().to_string(),
+                read_http_addr(text).unwrap_err().to_string(),
+            ];
+            refusals.map(|refusal| refusal.contains("commas"))
+        };
+        for list in ["10.0.0.1 10.0.0.2", "a:1\tb:2\n[::1]:3", "a/db1 b/db2", "_a._udp.org db1:1"] {
+            assert_eq!(advises_commas(list), [true; 4], "{list}");
+        }
+        for single in ["10.0.0.1 7946", "10.0.0.1: 7946", "10.0.0. 1"] {
+            assert_eq!(advises_commas(single), [false; 4], "{single}");
         }
     }
 

@@ -237,7 +237,7 @@ impl FromStr for Seed {
             Some(name) if is_name(name) && name.contains('.') => {
                 SeedPlace::Service(name.to_owned())
             }
-            Some(name) if name.contains(':') => {
+            Some(name) if name.contains(':') && !name.contains(char::is_whitespace) => {
                 return Err(BadSeed::ServiceWithPort { given: given() });
             }
             Some(_) => return Err(BadSeed::Malformed { given: given() }),
