@@ -167,7 +167,8 @@ pub fn on_stop(handler: impl Fn(Stop) + Send + Sync + 'static) -> io::Result<()>
     listen(Arc::new(handler), None)
 }
 
-/// Like [`on_end`], but `SIGHUP` calls `reload`, unless it comes because the terminal of the process was closed.
+/// Like [`on_end`], but `SIGHUP` calls `reload`. Once the terminal has closed, `SIGHUP` ends a process that started in
+/// the terminal's foreground or writes to the terminal.
 ///
 /// # Errors
 ///
@@ -237,9 +238,11 @@ fn serve(subscribe: impl FnOnce() -> io::Result<Vec<(system::Signal, Handler)>>)
 
 #[cfg(unix)]
 mod system {
+    use std::fs;
+    use std::io::{self, IsTerminal as _};
     use std::sync::Arc;
-    use std::{fs, io};
 
+    use nix::unistd::{getpgrp, tcgetpgrp};
     pub(super) use tokio::signal::unix::Signal;
     use tokio::signal::unix::{SignalKind, signal};
 
@@ -257,7 +260,7 @@ mod system {
         let [interrupt, terminate, hangup] =
             [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
         let on_hangup = match (unless_ignored(hangup, &uncounted), reload) {
-            (Some(end), Some(reload)) if has_terminal() => {
+            (Some(end), Some(reload)) if is_tied_to_terminal() => {
                 Some(Arc::new(move || if has_terminal() { reload() } else { end() }) as Handler)
             }
             (end, reload) => reload.or(end),
@@ -296,6 +299,17 @@ mod system {
     /// Whether the process has a controlling terminal that is still open.
     fn has_terminal() -> bool {
         fs::File::open("/dev/tty").is_ok()
+    }
+
+    /// Whether the process should end with its terminal, because it runs in the foreground or writes to the terminal.
+    ///
+    /// A background job with a log file survives a logout. Each later `SIGHUP` is then an operator's request to reload.
+    fn is_tied_to_terminal() -> bool {
+        let Ok(terminal) = fs::File::open("/dev/tty") else { return false };
+        // A script's background job stays in the script's process group. The shell marks such a job by ignoring `SIGINT`.
+        let is_foreground =
+            tcgetpgrp(&terminal) == Ok(getpgrp()) && !is_ignored(SignalKind::interrupt());
+        is_foreground || io::stdout().is_terminal() || io::stderr().is_terminal()
     }
 
     /// Bit mask of ignored signals, from Linux's `/proc/self/status`; the lowest bit is signal 1. On other
