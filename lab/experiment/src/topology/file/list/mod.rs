@@ -137,16 +137,16 @@ fn without_header(sheet: Sheet<'_>) -> Result<Raw<'_>, Found> {
             (list(|| sheet.rows().skip(start), shape)?, shape)
         }
     };
-    if !has_counts
-        && !sheet.has_heads()
-        && !matches!(shape, Shape::Counted(_))
-        && let Some(first) = sheet.rows().nth(start)
-        && let Some(meaning) = FirstRow::of(&first, &raw)
-    {
-        if meaning != FirstRow::Unclear {
-            raw = list(|| sheet.rows().skip(start + 1), shape)?;
+    if !has_counts && !sheet.has_heads() && !matches!(shape, Shape::Counted(_)) {
+        match sheet.rows().nth(start).and_then(|first| FirstRow::of(&first, &raw)) {
+            Some(meaning) => {
+                if meaning != FirstRow::Unclear {
+                    raw = list(|| sheet.rows().skip(start + 1), shape)?;
+                }
+                remarks.push(format!("line {} {meaning}", line_of(start)));
+            }
+            None => remarks.extend(top::warn_of_counts(sheet, start)),
         }
-        remarks.push(format!("line {} {meaning}", first.line));
     }
     remarks.extend(shape.remark().map(str::to_owned));
     remarks.append(&mut raw.remarks);

@@ -201,6 +201,35 @@ pub(super) fn has_inexact_counts(sheet: Sheet<'_>, start: usize, shape: Shape) -
     [a, b].contains(&nodes.len()) && below().any(|mut row| !heads.insert(row.fields.swap_remove(0)))
 }
 
+/// Returns a warning if the row at `start` may hold the numbers of nodes and links, although it was read as part of the network.
+///
+/// The inputs of shortest-path programs also name a source, and perhaps a target, either after the counts or on a shorter
+/// last line. A first row such as `14 21 1` is a valid link with a weight too, so only the user can decide.
+pub(super) fn warn_of_counts(sheet: Sheet<'_>, start: usize) -> Option<String> {
+    let first = sheet.rows().nth(start).filter(|row| row.fields.len() <= 4)?;
+    let numbers: Vec<usize> =
+        first.fields.iter().map(|it| it.parse().ok()).collect::<Option<_>>()?;
+    let &[a, b, ..] = &numbers[..] else { return None };
+    let below = || sheet.rows().skip(start + 1);
+    let width = below().next()?.fields.len();
+    let source = below().last().filter(|row| row.fields.len() < width).map(|row| row.line);
+    let links = || below().filter(|row| Some(row.line) != source);
+    let nodes: BTreeSet<_> = links().flat_map(|row| row.fields.into_iter().take(2)).collect();
+    let (nodes, links) = (nodes.len(), links().count());
+    // A count may include nodes without links, count each link in both directions, or come in the other order.
+    let may_count =
+        a >= nodes && b == links || [a, b] == [nodes, 2 * links] || [a, b] == [links, nodes];
+    (may_count && links > LINKS_MIN).then(|| {
+        let also = source.map_or_else(String::new, |line| {
+            format!(", and before line {line} if that names a source")
+        });
+        format!(
+            "line {} may hold the numbers of nodes and links: if so, put a `#` before it{also}",
+            first.line
+        )
+    })
+}
+
 /// Meaning of a first row with two fields that may not be a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FirstRow {

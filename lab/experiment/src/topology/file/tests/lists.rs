@@ -339,6 +339,19 @@ fn counts_in_the_first_row_are_reported_even_for_few_links() {
 }
 
 #[test]
+fn counts_with_a_source_are_read_as_before_but_with_a_warning() {
+    let weighted = "1 2 7\n2 3 9\n3 4 8\n4 1 6\n1 3 9\n";
+    let warning = "line 1 may hold the numbers of nodes and links: if so, put a `#` before it";
+    for text in [format!("4 5 1\n{weighted}"), format!("4 5 1 3\n{weighted}")] {
+        assert!(told(&text).contains(warning), "{}", told(&text));
+    }
+    assert!(told(&format!("4 5 1\n{weighted}")).contains("5 nodes, 6 links"));
+    let with_last_line = told(&format!("4 5\n{weighted}1\n"));
+    assert!(with_last_line.contains(&format!("{warning}, and before line 7")), "{with_last_line}");
+    assert_eq!(told(&format!("4 2 1\n{weighted}")), "links.txt: 4 nodes, 6 links");
+}
+
+#[test]
 fn a_first_row_with_counts_is_skipped_and_reported() {
     let ring = "1 2\n2 3\n3 4\n4 1\n1 3\n";
     for (first, links, remark) in
