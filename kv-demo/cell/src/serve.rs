@@ -268,7 +268,7 @@ async fn serve(
     let tags = redis.as_ref().map(BoundRedisPort::tag).into_iter().chain(rotates_keys).collect();
     let http = listener.local_addr().map_err(bind_error)?;
     let mut server = start_server(setup, extra, http, tags).await?;
-    let membership = Membership::start(server.cluster());
+    let membership = Membership::start(server.cluster(), setup);
     let wan = match &setup.wan {
         Some(wan) => Some(join_wan(setup, wan, &server).await?),
         None => None,

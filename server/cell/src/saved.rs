@@ -4,6 +4,11 @@ use std::collections::BTreeMap;
 
 use crate::parcel::Parcel;
 
+/// Message of a server whose open database or journal has been deleted. `kv-demo doctor` recognises the words "deleted or
+/// replaced".
+pub(crate) const FILES_DELETED: &str = "this server's files have been deleted or replaced, so it refuses writes: save the cell \
+    with `kv-demo cell backup FILE` before you stop the server";
+
 /// Content of a server's disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Saved {

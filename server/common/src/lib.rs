@@ -9,6 +9,7 @@
 //! | [`socket`] | options of TCP sockets: backlog, keepalive, timeouts; lingering close |
 //! | [`client_memory`] | limit of the memory for all clients |
 //! | [`page`], [`metrics`] | the status page; metrics for Prometheus |
+//! | [`address_hints`] | metrics about a guessed address |
 //! | [`query`] | query parameters |
 //! | [`http_error`] | error responses |
 //! | [`consul`] | responses and headers of Consul's API |
@@ -22,6 +23,7 @@
 //! | [`watermark`] | detection of writes that a disk has lost |
 
 pub mod access;
+pub mod address_hints;
 pub mod blocking;
 pub mod client_memory;
 mod connection_limit;

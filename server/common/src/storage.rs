@@ -5,9 +5,11 @@
 //! | this one | opening and shrinking of databases |
 //! | `file` | syncs, copies and atomic replacement of files; why a failed sync is never trusted |
 //! | `backend` | the file below a database |
+//! | `deletion` | files that are deleted while they are in use |
 //! | `worker` | the thread |
 
 mod backend;
+mod deletion;
 mod file;
 mod worker;
 
@@ -16,8 +18,10 @@ use std::io;
 use std::path::Path;
 
 use redb::{CompactionMode, Database};
+pub use rumormill_basics::owner::{OWN_THE_FOLDER, name_owner};
 
 use self::backend::open_database;
+pub use self::deletion::DeletionWatch;
 pub use self::file::{
     copy_file, create_directory, free_space, is_failed_sync, is_full, open_file, read_file,
     replace_private_file, require_space, sync_file, sync_parent,
@@ -61,6 +65,7 @@ pub fn suggest_fix(source: &io::Error) -> &'static str {
     match source.kind() {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "make room on its disk",
         io::ErrorKind::ReadOnlyFilesystem => "make its disk writable",
+        io::ErrorKind::PermissionDenied => OWN_THE_FOLDER,
         _ if is_failed_sync(source) => "repair its disk, or make room in the storage below it",
         _ if file::is_device_error(source) => "repair its disk",
         _ => "name another with --data-dir",

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::{self, BufRead, Read};
 use std::path::{Path, PathBuf};
 
+use rumormill_basics::owner::name_owner;
 use thiserror::Error;
 use zeroize::Zeroizing;
 
@@ -68,7 +69,8 @@ pub fn read_commented(path: &Path, len_max: u64, marks: &[u8]) -> Result<String,
 
 fn read_bytes(path: &Path, len_max: u64) -> Result<Vec<u8>, TextError> {
     let too_large = TextError::TooLarge { max: len_max };
-    let file = File::open(expand_home(path))?;
+    let path = expand_home(path);
+    let file = File::open(&path).map_err(|error| name_owner(&path, error))?;
     let len = file.metadata()?.len();
     if len > len_max {
         return Err(too_large);

@@ -23,7 +23,7 @@ use bytes::Bytes;
 use clap::ValueEnum;
 use kv_store::Changes;
 use redb::{Database, ReadableDatabase as _, ReadableTable as _, TableDefinition};
-use rumormill_host::storage::{self, StorageError};
+use rumormill_host::storage::{self, DeletionWatch, StorageError};
 use rumormill_host::watermark::{Position, Watermark, find_loss, report_replaced};
 use thiserror::Error;
 
@@ -31,6 +31,11 @@ pub(crate) use backup::SnapshotReply;
 use writer::{Files, FreeSpace, Job, Writer};
 
 pub(crate) const FILE: &str = "store.redb";
+/// Message of a node whose open store has been deleted. `kv-demo doctor` recognises the words "deleted or replaced".
+pub(crate) const STORE_DELETED: &str = "the store's file has been deleted or replaced, so writes are refused: save its keys with \
+    `kv-demo backup FILE` before you stop this node";
+/// The error that the writer thread reports once the open file has been deleted or replaced.
+pub(crate) const DELETED: io::ErrorKind = io::ErrorKind::NotFound;
 const WATERMARK_FILE: &str = "store.watermark";
 const ABOUT: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("about");
 const ITEMS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("items");
@@ -185,6 +190,7 @@ pub struct Disk {
     writer: storage::WorkerThread<Job>,
     written: u64,
     free_space: FreeSpace,
+    deletion: DeletionWatch,
     /// The address book at the start. It is empty in a copy, which may be meant for a trial outside the cluster.
     pub(crate) address_book: Bytes,
     /// Identifies this copy of the store, if the node may have voted after [`Saved::ballot`] because the store was moved,
@@ -197,7 +203,7 @@ pub struct Disk {
 impl Disk {
     /// Opens or creates the store in a directory. The writer thread calls `on_synced` with the number of the last
     /// durable change, and with the disk's error for as long as the disk fails. A disk that hangs has the error
-    /// `TimedOut`, which another thread reports.
+    /// `TimedOut`, which another thread reports. A file that has been deleted or replaced has the error `NotFound`.
     ///
     /// # Errors
     ///
@@ -223,6 +229,7 @@ impl Disk {
         if let Some(found) = unsupported_format(&database).map_err(open_error)? {
             return Err(DiskError::Newer { path, found });
         }
+        let deletion = DeletionWatch::open(&path).map_err(folder_error)?;
         let creation_time = creation_time(&path);
         let DatabaseContent {
             saved: mut content,
@@ -275,12 +282,22 @@ impl Disk {
         let database = shrink(database, &path, data_len).map_err(open_error)?;
         let free_space = FreeSpace::of(&path);
         let copy_id = may_vote_be_outdated.then(|| copy_id(&creation_time, position.database));
-        let files = Files { database, path, creation_time, watermark, position };
+        let files = Files {
+            database,
+            path,
+            creation_time,
+            watermark,
+            position,
+            deletion: deletion.clone(),
+        };
         let writer =
             Writer::new(files, fsync, free_space.clone(), on_synced).map_err(folder_error)?;
         let writer =
             storage::WorkerThread::start(move |work: &_| writer.run(work)).map_err(folder_error)?;
-        Ok((Self { writer, written: 0, free_space, address_book, copy_id, idle_copy_id }, content))
+        Ok((
+            Self { writer, written: 0, free_space, deletion, address_book, copy_id, idle_copy_id },
+            content,
+        ))
     }
 
     /// Returns how many bytes of changes may be pending before clients must wait, so that the disk has space for every
@@ -301,6 +318,11 @@ impl Disk {
     /// Returns how many of the store's cleanups may be pending.
     pub(crate) fn pending_cleanups_max(&self) -> u64 {
         self.free_space.cleanup_capacity()
+    }
+
+    /// Returns whether the open file has been deleted or replaced.
+    pub(crate) fn is_deleted(&self) -> bool {
+        self.deletion.is_deleted()
     }
 
     /// Makes the writer thread write the queued changes at once.

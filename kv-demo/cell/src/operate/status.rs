@@ -176,7 +176,7 @@ fn describe_problem(server: &Server, has_leader: bool, waits_for: &str) -> Optio
             format!("the disk of {name} is full: make room, and it goes on by itself")
         }
         Health::DiskStalled => format!(
-            "the disk of {name} hangs or is very slow: check that disk, or replace the server"
+            "the disk of {name} hangs or is very slow: check that disk and the log of {name}, or replace the server"
         ),
         Health::Restoring => format!(
             "the disk of {name} has lost entries that it had acknowledged: it votes when others have restored them, and \

@@ -11,24 +11,32 @@ use kv_config::membership::{
     round_trip, subject,
 };
 use rumormill_coord::http::MemberSource;
+use rumormill_host::address_hints::{GuessSettings, add_address_metrics};
 use rumormill_host::consul::to_json;
 use rumormill_host::http_error::HttpError;
+use rumormill_host::metrics::Metrics;
 use rumormill_tokio::{Cluster, Events};
 use tokio::sync::watch;
+
+use super::CellSetup;
 
 /// A server's gossip member, and the log of the membership changes that the member has seen.
 #[derive(Debug)]
 pub(super) struct Membership {
     cluster: Cluster,
+    guess: Option<GuessSettings>,
     /// Code that needs both locks takes the cluster's lock first, which rules out a deadlock.
     changes: watch::Sender<ChangeLog>,
 }
 
 impl Membership {
     /// Starts a task that records the changes as long as the server runs.
-    pub(super) fn start(cluster: &Cluster) -> Arc<Self> {
+    pub(super) fn start(cluster: &Cluster, setup: &CellSetup) -> Arc<Self> {
         let changes = watch::Sender::new(ChangeLog::default());
-        let membership = Arc::new(Self { cluster: cluster.clone(), changes });
+        let (wildcard, has_seeds) = (setup.bind.ip(), !setup.seeds.is_empty());
+        let guess = (wildcard.is_unspecified() && setup.advertise.is_none())
+            .then_some(GuessSettings { wildcard, has_seeds });
+        let membership = Arc::new(Self { cluster: cluster.clone(), guess, changes });
         tokio::spawn(Arc::clone(&membership).record_changes(cluster.events()));
         membership
     }
@@ -55,6 +63,10 @@ impl MemberSource for Membership {
         }))
     }
 
+    fn add_metrics(&self, metrics: &mut Metrics) {
+        self.cluster.call(|node, _| add_address_metrics(metrics, node, self.guess));
+    }
+
     fn status(&self, unready: Option<String>) -> Result<Bytes, HttpError> {
         let view = self.cluster.call(|node, now| gossip_status(node, now, &self.changes.borrow()));
         let excluded = self.cluster.call(|node, now| exclusions(node, now));
@@ -69,7 +81,9 @@ impl MemberSource for Membership {
     ) -> Result<Bytes, HttpError> {
         let mut evidence = Evidence::new(true);
         evidence.add_cell(cell).map_err(|error| HttpError::bad_request(error.to_string()))?;
-        evidence.add_metrics(metrics);
+        let mut metrics = Metrics(metrics.to_owned());
+        self.add_metrics(&mut metrics);
+        evidence.add_metrics(&metrics.0);
         let view = self.cluster.call(|node, now| {
             let changes = self.changes.borrow();
             evidence.view = members_view(node, now, &changes);

@@ -23,7 +23,7 @@ impl Cell {
             ClientRequest::Change(..)
             | ClientRequest::RunBatch(_)
             | ClientRequest::RunBlocking(..)
-                if self.saves.is_disk_full =>
+                if self.saves.takes_no_writes() =>
             {
                 Some(self.saves.refusal())
             }

@@ -22,7 +22,7 @@ const LEADER_SILENCE_MAX: Duration = Duration::from_secs(1);
 pub enum Health {
     /// The disk is full, so the server acknowledges no writes.
     DiskFull,
-    /// A write has waited for the disk for two seconds or more.
+    /// A write has waited for the disk for two seconds or more, or the server's files have been deleted.
     DiskStalled,
     /// The disk has lost acknowledged entries. The server votes again once a leader has restored them.
     Restoring,

@@ -11,7 +11,7 @@ use super::membership::{JoinedCell, can_spare};
 use super::message::MessageBody;
 use super::request::{ClientResponse, Operation, RequestError};
 use super::{Cell, Output, storage};
-use crate::saved::DiskWrite;
+use crate::saved::{DiskWrite, FILES_DELETED};
 
 /// Number of ticks within which the disk must finish a write. Ticks are counted instead of time, so that a process that
 /// was paused does not blame its disk.
@@ -62,6 +62,7 @@ pub(super) struct Saves {
     /// The tick until which the disk counts as stalled.
     stalled_until: u64,
     pub(super) is_disk_full: bool,
+    are_files_deleted: bool,
 }
 
 impl Saves {
@@ -75,12 +76,22 @@ impl Saves {
     }
 
     pub(super) const fn is_stalled(&self, tick: u64) -> bool {
-        tick < self.stalled_until
+        // Older servers know no state for deleted files. They treat a stalled disk correctly, as one that stores nothing.
+        tick < self.stalled_until || self.are_files_deleted
+    }
+
+    /// Returns whether it is certain that the disk will not confirm a write.
+    pub(super) const fn takes_no_writes(&self) -> bool {
+        self.is_disk_full || self.are_files_deleted
     }
 
     /// The error for a request that this server refuses because of its disk.
     pub(super) const fn refusal(&self) -> RequestError {
-        RequestError::Refused(if self.is_disk_full { DISK_IS_FULL } else { DISK_HANGS })
+        RequestError::Refused(match (self.are_files_deleted, self.is_disk_full) {
+            (true, _) => FILES_DELETED,
+            (false, true) => DISK_IS_FULL,
+            (false, false) => DISK_HANGS,
+        })
     }
 }
 
@@ -110,6 +121,17 @@ impl Cell {
             let due = self.saves.pending.iter_mut().filter_map(|save| save.due_at.as_mut());
             due.for_each(|due_at| *due_at = (self.ticks + STALL_TICKS).max(*due_at));
         }
+    }
+
+    /// Reports that the server's open files have been deleted or replaced. The server refuses its clients' writes for good.
+    pub const fn handle_files_deleted(&mut self) {
+        self.saves.are_files_deleted = true;
+    }
+
+    /// Returns whether the server's open files have been deleted or replaced.
+    #[must_use]
+    pub const fn are_files_deleted(&self) -> bool {
+        self.saves.are_files_deleted
     }
 
     /// Detects a stalled disk. Transfers leadership and fails waiting requests if the disk makes that necessary.
@@ -147,7 +169,7 @@ impl Cell {
         // after the followers have committed an entry without it, which proves that their disks are faster.
         let is_healthy = |server| self.is_healthy(server);
         self.consensus.is_behind_others()
-            || self.saves.is_disk_full
+            || self.saves.takes_no_writes()
                 && can_spare(&self.consensus.voters(), self.settings.id, is_healthy)
     }
 

@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use redb::{Database, ReadableDatabase as _, ReadableTable as _, TableDefinition};
-use rumormill_host::storage::{self, StorageError};
+use rumormill_host::storage::{self, DeletionWatch, StorageError};
 use rumormill_host::watermark::{Position, Watermark, find_loss, report_replaced};
 use rumormill_mio::entropy;
 use thiserror::Error;
@@ -124,6 +124,7 @@ impl DiskError {
 pub struct Disk {
     writer: storage::WorkerThread<DiskWrite>,
     is_full: Arc<AtomicBool>,
+    is_deleted: Arc<AtomicBool>,
     observer: SyncObserver,
 }
 
@@ -180,10 +181,11 @@ impl Disk {
         writer
             .tolerate_full_disk(shrunk)
             .map_err(|error| DiskError::unopened(folder)(error.into()))?;
-        let (is_full, observer) = (writer.is_full(), writer.observer());
+        let (is_full, is_deleted) = (writer.is_full(), writer.is_deleted());
+        let observer = writer.observer();
         let run = move |work: &_| writer.run(work);
         let writer = storage::WorkerThread::start(run).map_err(folder_error)?;
-        Ok((Self { writer, is_full, observer }, saved))
+        Ok((Self { writer, is_full, is_deleted, observer }, saved))
     }
 
     /// Calls `observer` with the duration of each later sync of the journal and of each commit of the database. The
@@ -201,6 +203,12 @@ impl Disk {
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the files have been deleted or replaced. No write is confirmed from then on.
+    #[must_use]
+    pub fn is_deleted(&self) -> bool {
+        self.is_deleted.load(Ordering::Relaxed)
     }
 }
 
@@ -225,6 +233,13 @@ struct Files {
     created_at: u64,
     /// Format version in the database.
     format: Vec<u8>,
+    deletions: [DeletionWatch; 2],
+}
+
+fn watch_files(folder: &Path) -> io::Result<[DeletionWatch; 2]> {
+    let [database, journal] =
+        [FILE, journal::FILE].map(|name| DeletionWatch::open(&folder.join(name)));
+    Ok([database?, journal?])
 }
 
 fn open_files(folder: &Path) -> Result<FolderContent, DiskError> {
@@ -277,7 +292,9 @@ fn open_files(folder: &Path) -> Result<FolderContent, DiskError> {
             Position { database, ..Position::default() }
         }
     };
-    let files = Files { database, path, journal, watermark, position, created_at, format };
+    let deletions = watch_files(folder).map_err(folder_error)?;
+    let files =
+        Files { database, path, journal, watermark, position, created_at, format, deletions };
     Ok(FolderContent { files, saved, pending, loss })
 }
 

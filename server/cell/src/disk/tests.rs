@@ -77,7 +77,19 @@ fn files_around(database: Database, folder: &Path) -> Files {
     let watermark = Watermark::open(&folder.join(WATERMARK_FILE)).unwrap().0;
     let path = folder.join(FILE);
     let position = Position::default();
-    Files { database, path, journal, watermark, position, created_at: 0, format: format(0) }
+    // The database may exist only in memory.
+    let deletion = DeletionWatch::open(&folder.join(journal::FILE)).unwrap();
+    let deletions = [deletion.clone(), deletion];
+    Files {
+        database,
+        path,
+        journal,
+        watermark,
+        position,
+        created_at: 0,
+        format: format(0),
+        deletions,
+    }
 }
 
 fn entry(index: u64) -> DiskWrite {

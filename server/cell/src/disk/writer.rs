@@ -6,6 +6,9 @@
 //! While the disk is full, writes that do not fit into the journal wait in memory and are retried. Any other error
 //! stops the thread, and the server exits. That includes a failed sync, even for lack of space, because it is then
 //! unknown which earlier writes have reached the disk.
+//!
+//! Once the database or the journal has been deleted, no write is reported as safe any more. The server keeps running, because
+//! its state may be the last copy, of which an operator can still take a backup.
 
 use std::io;
 use std::path::PathBuf;
@@ -16,7 +19,7 @@ use std::time::Duration;
 
 use redb::{Database, ReadableDatabase as _, ReadableTable as _};
 use rumormill::Instant;
-use rumormill_host::storage::{self, StorageError};
+use rumormill_host::storage::{self, DeletionWatch, StorageError};
 use rumormill_host::watermark::{Position, Watermark};
 use rumormill_mio::{Clock, entropy};
 
@@ -28,7 +31,7 @@ use super::{
     database_key, format,
 };
 use crate::form::{from_bytes, to_bytes};
-use crate::saved::{DiskWrite, MetadataKey};
+use crate::saved::{DiskWrite, FILES_DELETED, MetadataKey};
 
 /// Interval between syncs of the watermark, as a multiple of the duration of the previous sync.
 ///
@@ -37,6 +40,8 @@ use crate::saved::{DiskWrite, MetadataKey};
 const WATERMARK_PAUSE: u32 = 100;
 /// Interval of write attempts while the disk is full.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// Interval at which an idle thread checks whether its files have been deleted.
+const DELETION_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Free space in bytes that is needed before a write is retried. The database grows by more than the data written.
 const ROOM_MIN: u64 = 4 << 20;
 /// Maximum size in bytes of entries that wait for a sync with [`Fsync::Everysec`].
@@ -71,6 +76,10 @@ pub(super) struct Writer<F> {
     pending_len: usize,
     /// Set while the disk is full. Shared with other threads.
     is_full: Arc<AtomicBool>,
+    /// Watches of the database and of the journal.
+    deletions: [DeletionWatch; 2],
+    /// Set once one of these files has been deleted or replaced. Shared with other threads.
+    is_deleted: Arc<AtomicBool>,
     fsync: Fsync,
     on_saved: F,
     observer: SyncObserver,
@@ -94,7 +103,8 @@ pub(super) struct Writer<F> {
 impl<F: Fn(Result<u64, String>)> Writer<F> {
     /// Creates a writer for open files. The journal has all `pending` writes.
     pub(super) fn new(files: Files, pending: Vec<DiskWrite>, fsync: Fsync, on_saved: F) -> Self {
-        let Files { database, path, journal, watermark, position, created_at, format } = files;
+        let Files { database, path, journal, watermark, position, created_at, format, deletions } =
+            files;
         Self {
             database: Some(database),
             path,
@@ -107,6 +117,8 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
             pending_len: 0,
             pending,
             is_full: Arc::default(),
+            deletions,
+            is_deleted: Arc::default(),
             fsync,
             on_saved,
             observer: SyncObserver::default(),
@@ -124,6 +136,11 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
     /// Shared flag that is set while the disk is full.
     pub(super) fn is_full(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.is_full)
+    }
+
+    /// Shared flag that is set once the files have been deleted or replaced.
+    pub(super) fn is_deleted(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.is_deleted)
     }
 
     /// Shared receiver of the durations of syncs.
@@ -144,9 +161,12 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
             let has_snapshot = self.background.is_some() || self.next_background.is_some();
             let first = match next_sync {
                 _ if has_snapshot => work.recv_timeout(Duration::ZERO),
-                None => work.recv().map_err(|_| RecvTimeoutError::Disconnected),
+                None => work.recv_timeout(DELETION_CHECK_INTERVAL),
                 Some(at) => work.recv_timeout(at.saturating_since(self.clock.now())),
             };
+            if first.is_err() {
+                self.check_deletion();
+            }
             let is_last = matches!(first, Err(RecvTimeoutError::Disconnected));
             let saves = first.into_iter().chain(work.try_iter());
             let saves: Vec<_> = saves.filter_map(|save| self.defer_snapshot(save)).collect();
@@ -177,7 +197,7 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
             // Report only in this branch, after a successful write. The thread also wakes up for the watermark and for
             // snapshots, and at those times writes that a full disk refused may still be only in memory.
             if let Some(last) = self.last_unreported.take() {
-                (self.on_saved)(Ok(last));
+                self.report_saved(last);
             }
         }
         if self.watermark_sync_at.is_some_and(|at| is_last || at <= now) {
@@ -187,6 +207,22 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
             self.watermark_sync_time = self.clock.now().saturating_since(began);
         }
         Ok(())
+    }
+
+    /// Reports that the writes up to `number` are safe, unless they have gone into a deleted file.
+    fn report_saved(&self, number: u64) {
+        if !self.check_deletion() {
+            (self.on_saved)(Ok(number));
+        }
+    }
+
+    /// Returns whether the database or the journal has been deleted or replaced, and logs that once.
+    fn check_deletion(&self) -> bool {
+        let is_deleted = self.deletions.iter().any(DeletionWatch::is_deleted);
+        if is_deleted && !self.is_deleted.swap(true, Ordering::Relaxed) {
+            tracing::error!("{}: {FILES_DELETED}", self.path.display());
+        }
+        is_deleted
     }
 
     /// Returns whether writes may be acknowledged before they are on disk.
@@ -238,7 +274,7 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
                 Ok(Some(number)) => {
                     let data_len = background.data_len();
                     self.background = None;
-                    (self.on_saved)(Ok(number));
+                    self.report_saved(number);
                     let now = self.clock.now();
                     if data_len <= COMPACTED_MAX
                         && self.next_background.is_none()
@@ -291,7 +327,7 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
         // Use the journal's reserve, because the server cannot apply committed entries until they are on its disk.
         match self.add_to_journal(Room::DiskIsFull) {
             Ok(true) => {
-                self.last_unreported.take().into_iter().for_each(|last| (self.on_saved)(Ok(last)));
+                self.last_unreported.take().into_iter().for_each(|last| self.report_saved(last));
             }
             Err(error) if !is_full(&error) => return Err(error),
             Ok(false) | Err(_) => {}

@@ -5,12 +5,16 @@ use core::pin::Pin;
 
 use bytes::Bytes;
 use rumormill_host::http_error::HttpError;
+use rumormill_host::metrics::Metrics;
 
 /// The bodies of the routes about members, encoded as JSON.
 #[doc(hidden)]
 pub trait MemberSource: Debug + Send + Sync {
     /// Returns the body of `/members`.
     fn members(&self) -> Result<Bytes, HttpError>;
+
+    /// Adds the metrics that only the program knows to those of `/metrics`.
+    fn add_metrics(&self, _metrics: &mut Metrics) {}
 
     /// Returns the body of `/status`. `unready` is the reason why the server is not ready.
     fn status(&self, unready: Option<String>) -> Result<Bytes, HttpError>;

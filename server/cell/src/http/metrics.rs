@@ -39,6 +39,7 @@ pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpErro
     let help = "Size of the gossip socket's receive buffer, as the system has granted it.";
     metrics.add("receive_buffer_bytes", help, api.cluster.receive_buffer_bytes());
     add_gossip(&mut metrics, &api.cluster.call(|node, _| node.figures()));
+    api.members.iter().for_each(|members| members.add_metrics(&mut metrics));
     api.access.add_metrics(&mut metrics);
     log_output::add_metrics(&mut metrics);
     strangers::add_metrics(&mut metrics);

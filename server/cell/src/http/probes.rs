@@ -24,6 +24,7 @@ pub(super) async fn readiness(request: ApiRequest<'_>) -> Result<Response, HttpE
 /// A ready server counts towards the quorum, so that a rolling restart may stop the next server.
 pub(super) fn check_readiness(cell: &Cell) -> Result<&'static str, String> {
     match cell.health().problem() {
+        Some(_) if cell.are_files_deleted() => Err(crate::saved::FILES_DELETED.to_owned()),
         Some(problem) => Err(format!("the server {problem}")),
         None if !cell.is_voter() => {
             Err("the server is catching up, and does not vote yet".to_owned())

@@ -81,7 +81,7 @@ impl Driver {
             }
             let now = self.now();
             if self.cell.deadline() <= now {
-                self.cell.set_disk_full(self.disk.is_full());
+                self.report_disk();
                 for server in self.peers.snapshots_under_way() {
                     self.cell.handle_snapshot_under_way(now, server);
                 }
@@ -99,6 +99,14 @@ impl Driver {
         }
     }
 
+    /// Tells the server's logic what the disk's thread has found out about the disk.
+    fn report_disk(&mut self) {
+        self.cell.set_disk_full(self.disk.is_full());
+        if self.disk.is_deleted() {
+            self.cell.handle_files_deleted();
+        }
+    }
+
     fn handle_input(&mut self, input: Input) -> Result<(), ServeError> {
         let now = self.now();
         match input {
@@ -109,7 +117,7 @@ impl Driver {
                     matches!(request, ClientRequest::Change(..) | ClientRequest::RunBatch(_));
                 let write_began_at = is_write.then_some(now);
                 self.replies.insert(caller.id, OpenCall { reply, write_began_at });
-                self.cell.set_disk_full(self.disk.is_full());
+                self.report_disk();
                 self.cell.handle_request(now, caller, request);
             }
             Input::Message(message) => {

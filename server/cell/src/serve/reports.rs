@@ -29,6 +29,7 @@ pub(super) struct CellStatus {
     level: usize,
     /// Set while the disk lacks entries that no leader has restored yet.
     has_loss: bool,
+    are_files_deleted: bool,
     /// The voters with their names. `None` while the server replays its log, as the list is outdated then.
     voters: Option<BTreeMap<ServerId, Bytes>>,
     /// Name and health of the other members. Empty unless this server leads.
@@ -57,6 +58,7 @@ impl CellStatus {
             silent: cell.unresponsive_voters(),
             level: cell.state().level(),
             has_loss: cell.has_loss(),
+            are_files_deleted: cell.are_files_deleted(),
             voters: (cell.cell().is_some() && cell.has_applied_all()).then(|| voters.collect()),
             other_cells: cell.other_cells(),
             forked: cell.forked_servers(),
@@ -107,7 +109,10 @@ impl Reports {
         servers: &BTreeMap<ServerId, DiscoveredServer>,
         expect: usize,
     ) {
-        self.log_health(status.health);
+        // Deleted files count as a stalled disk, and the disk's thread has logged the true cause.
+        if !status.are_files_deleted {
+            self.log_health(status.health);
+        }
         report_loss(status.has_loss, &mut self.had_loss);
         self.log_voters(status.voters.as_ref());
         self.log_followers(&status.followers);

@@ -135,7 +135,7 @@ impl Survivor {
         let outcome = loop {
             match saved.recv_timeout(FULL_CHECK_INTERVAL) {
                 Ok(outcome) => break Some(outcome),
-                Err(RecvTimeoutError::Timeout) if !disk.is_full() => {}
+                Err(RecvTimeoutError::Timeout) if !disk.is_full() && !disk.is_deleted() => {}
                 // On a full disk, the writer thread would wait for free space for ever. Dropping `disk` makes the
                 // thread try once more and then exit.
                 Err(_) => {

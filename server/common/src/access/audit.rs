@@ -19,6 +19,7 @@ use std::time::UNIX_EPOCH;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use rumormill_basics::owner::name_owner;
 use rumormill_mio::wall_clock;
 use tokio::time::Instant;
 
@@ -268,7 +269,8 @@ fn open_output(path: &Path) -> io::Result<Output> {
     let mut options = OpenOptions::new();
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    Ok(Box::new(options.create(true).append(true).open(path)?))
+    let file = options.create(true).append(true).open(path);
+    Ok(Box::new(file.map_err(|error| name_owner(path, error))?))
 }
 
 struct Writer {

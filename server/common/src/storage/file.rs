@@ -15,6 +15,7 @@ use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::Path;
 
 pub use rumormill_basics::directory::sync_parent;
+use rumormill_basics::owner::name_owner;
 use thiserror::Error;
 
 /// Size in bytes of the blocks that a disk loses as a whole.
@@ -131,7 +132,8 @@ fn private_options() -> fs::OpenOptions {
 ///
 /// I/O errors of the system.
 pub fn open_file(path: &Path) -> io::Result<File> {
-    let file = private_options().read(true).write(true).create(true).truncate(false).open(path)?;
+    let file = private_options().read(true).write(true).create(true).truncate(false).open(path);
+    let file = file.map_err(|error| name_owner(path, error))?;
     sync_parent(path)?;
     sync_and_discard(file)
 }
@@ -155,7 +157,7 @@ fn sync_and_discard(file: File) -> io::Result<File> {
 pub fn create_directory(path: &Path) -> io::Result<()> {
     let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();
     let missing: Vec<_> = path.ancestors().take_while(is_missing).collect();
-    fs::create_dir_all(path)?;
+    fs::create_dir_all(path).map_err(|error| name_owner(path, error))?;
     missing.into_iter().try_for_each(sync_parent)
 }
 
@@ -176,7 +178,8 @@ pub fn replace_private_file(
     unfinished.push(".new");
     // A crash may have left this file, with any mode.
     let _ = fs::remove_file(&unfinished);
-    let mut file = private_options().write(true).create_new(true).open(&unfinished)?;
+    let file = private_options().write(true).create_new(true).open(&unfinished);
+    let mut file = file.map_err(|error| name_owner(Path::new(&unfinished), error))?;
     let replaced = write(&mut file).and_then(|()| {
         file.sync_all()?;
         fs::rename(&unfinished, path)

@@ -324,6 +324,23 @@ pub(super) fn unmet_note(evidence: &Evidence) -> Option<Problem> {
     ))
 }
 
+/// Names `--advertise` where the rules for a guessed address may have chosen wrongly. This is only a note, because a seed may
+/// simply be down, and a cluster may well use a second network.
+pub(super) fn address_note(evidence: &Evidence) -> Option<Problem> {
+    let own = own_addr(&evidence.view)?;
+    let doubt = if evidence.figure("guessed_address_alone") > 0 {
+        "and is alone although it has seeds"
+    } else if evidence.figure("guessed_address_not_default") > 0 {
+        "which is not the default address of its host"
+    } else {
+        return None;
+    };
+    Some(Problem::new(
+        format!("this member has guessed its address {own}, {doubt}"),
+        "give it the address at which all members reach it with --advertise",
+    ))
+}
+
 /// Returns the notes of `doctor` about the route. They do not change the exit code, because the cluster still works.
 pub(super) fn route_notes(evidence: &Evidence) -> Vec<Problem> {
     let (route, own) = (&evidence.route, &evidence.view.node);

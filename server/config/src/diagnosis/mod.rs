@@ -36,6 +36,9 @@ use crate::membership::problems::{Problem, Problems};
 
 /// The start of a line in which a node names the members that it awaits. The fix follows after the last colon.
 pub const WAITS_FOR: &str = "the node waits for ";
+/// The start of a warning in which a node names the nodes that it has lost. The fix follows after the last colon.
+#[doc(hidden)]
+pub const ALONE_AFTER_LOSING: &str = "the node is alone after losing ";
 /// The words with which a node refuses to forward a request to a server in `--cell`.
 pub const OTHER_CELL: &str = "it belongs to another cell than the one that this node uses. List the servers of only one \
      cell in --cell, and restart the node";
@@ -71,6 +74,7 @@ pub fn diagnose(evidence: &Evidence) -> Vec<Problem> {
     let notes = notes.chain(host::store_note(evidence)).chain(host::tombstone_note(evidence));
     let notes = notes.chain(cell::redis_notes(evidence)).chain(cell::tags_note(&evidence.view));
     let notes = notes.chain(gossip::route_notes(evidence)).chain(gossip::unmet_note(evidence));
+    let notes = notes.chain(isolation_note(evidence)).chain(gossip::address_note(evidence));
     // A cell of one server is healthy if its seed is its own public address.
     let notes =
         notes.chain(evidence.is_server.then(|| gossip::still_alone_finding(evidence)).flatten());
@@ -83,6 +87,12 @@ fn wait_finding(evidence: &Evidence) -> Option<Problem> {
     let mut lines = evidence.unready.iter().chain(&evidence.warnings);
     let (awaited, fix) = lines.find_map(|line| line.strip_prefix(WAITS_FOR))?.rsplit_once(": ")?;
     Some(Problem::new(format!("the node waits for {awaited}"), fix))
+}
+
+/// Repeats the warning of a node that may be cut off. This is only a note, because the last survivor looks the same.
+fn isolation_note(evidence: &Evidence) -> Option<Problem> {
+    let warning = evidence.warnings.iter().find(|line| line.starts_with(ALONE_AFTER_LOSING))?;
+    warning.rsplit_once(": ").map(|(what, fix)| Problem::new(what, fix))
 }
 
 const fn is_nearly_full(bytes: u64, bytes_max: u64) -> bool {

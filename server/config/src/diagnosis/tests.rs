@@ -156,6 +156,19 @@ fn what_this_machine_lacks_is_named_whatever_else_is_wrong() {
 }
 
 #[test]
+fn a_doubtful_guess_of_the_address_is_only_a_note_that_names_the_flag() {
+    for (metric, doubt) in [("alone", "although it has seeds"), ("not_default", "default address")]
+    {
+        let mut evidence = evidence(&[("b", Reach::Both)]);
+        evidence.add_metrics(&format!("rumormill_guessed_address_{metric} 0\n"));
+        assert_eq!(diagnose(&evidence), []);
+        evidence.add_metrics(&format!("rumormill_guessed_address_{metric} 1\n"));
+        let [note] = &diagnose(&evidence)[..] else { panic!("{metric}") };
+        assert!(note.is_note && note.what.contains(doubt) && note.fix.contains("--advertise"));
+    }
+}
+
+#[test]
 fn a_port_of_another_service_is_no_matter_of_firewalls() {
     let answer = rumormill::wire::DecodeError::UnexpectedType(b'H');
     let why = why_not_joined(&StreamFailure::Answer(answer.into()));

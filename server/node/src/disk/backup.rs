@@ -38,8 +38,15 @@ impl StoreSnapshot {
     ///
     /// Calls `on_progress` each time that the disk has taken a part of the copy.
     pub(crate) fn copy(self, on_progress: fn()) -> io::Result<File> {
-        storage::require_space_for_copy(&self.path)?;
-        let path = self.path.with_extension("redb.copying");
+        let path = if self.path.exists() {
+            storage::require_space_for_copy(&self.path)?;
+            self.path.with_extension("redb.copying")
+        } else {
+            // The data directory has been deleted or renamed, and the node may lack the right to create it again. Other
+            // users can write to the temporary directory, so they must not be able to guess the name.
+            let random = u128::from_be_bytes(rumormill_mio::entropy()?);
+            std::env::temp_dir().join(format!("kv-demo-backup-{random:032x}"))
+        };
         // A crash may have left this file.
         let _ = fs::remove_file(&path);
         let opened = storage::open(&path).map_err(to_io_error);

@@ -254,7 +254,8 @@ fn a_full_or_read_only_disk_is_not_reported_as_damage() {
     for (kind, fix) in [
         (io::ErrorKind::StorageFull, "make room on its disk"),
         (io::ErrorKind::ReadOnlyFilesystem, "make its disk writable"),
-        (io::ErrorKind::PermissionDenied, "name another with --data-dir"),
+        (io::ErrorKind::PermissionDenied, storage::OWN_THE_FOLDER),
+        (io::ErrorKind::NotADirectory, "name another with --data-dir"),
     ] {
         let error = StorageError::from(redb::Error::Io(kind.into()));
         let StorageError::Folder(source) = error else { panic!("{error:?}") };

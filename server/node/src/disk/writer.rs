@@ -15,7 +15,7 @@ use bytes::Bytes;
 use kv_store::Changes;
 use kv_store::saved::detach_key;
 use redb::{Database, ReadableDatabase as _, ReadableTable as _, Table};
-use rumormill_host::storage::{self, StorageError};
+use rumormill_host::storage::{self, DeletionWatch, StorageError};
 use rumormill_host::watermark::{Position, Watermark};
 
 use super::backup::{SnapshotReply, StoreSnapshot};
@@ -23,8 +23,8 @@ use super::progress::Progress;
 use super::sort::last_changes_by_key;
 use super::{
     ABOUT, ADDRESS_BOOK_FILE_KEY, ADDRESS_BOOK_KEY, BALLOT_FILE_KEY, BALLOT_KEY, CACHE_LEN,
-    CLOSED_ELSEWHERE, CLOSED_KEY, Fsync, IDLE_COPY_KEY, ITEMS, MEMBERS_KEY, ORIGIN_STATE_KEY,
-    POSITION_KEY, creation_time, write_metadata,
+    CLOSED_ELSEWHERE, CLOSED_KEY, DELETED, Fsync, IDLE_COPY_KEY, ITEMS, MEMBERS_KEY,
+    ORIGIN_STATE_KEY, POSITION_KEY, STORE_DELETED, creation_time, write_metadata,
 };
 
 /// Size of pending changes, in bytes, that triggers a write before the fsync delay has passed.
@@ -152,6 +152,7 @@ pub(super) struct Files {
     pub(super) watermark: Watermark,
     /// Commit position of the database.
     pub(super) position: Position,
+    pub(super) deletion: DeletionWatch,
 }
 
 /// State of the writer thread.
@@ -162,6 +163,9 @@ pub(super) struct Writer {
     creation_time: String,
     watermark: Watermark,
     position: Position,
+    deletion: DeletionWatch,
+    /// The last check has found the file deleted or replaced.
+    is_deleted: bool,
     /// The watermark has been written but not synced.
     is_watermark_dirty: bool,
     fsync: Fsync,
@@ -181,7 +185,7 @@ impl Writer {
         free_space: FreeSpace,
         on_synced: impl Fn(u64, Option<io::ErrorKind>) + Send + 'static,
     ) -> io::Result<Self> {
-        let Files { database, path, creation_time, watermark, position } = files;
+        let Files { database, path, creation_time, watermark, position, deletion } = files;
         let progress = Progress::start(&path, on_synced)?;
         Ok(Self {
             database: Some(database),
@@ -189,6 +193,8 @@ impl Writer {
             creation_time,
             watermark,
             position,
+            deletion,
+            is_deleted: false,
             is_watermark_dirty: false,
             fsync,
             progress,
@@ -228,7 +234,10 @@ impl Writer {
                 Ok(()) => {
                     snapshots.into_iter().for_each(|reply| self.send_snapshot(reply));
                     let written = core::mem::take(&mut self.pending);
-                    self.written = written.last.unwrap_or(self.written);
+                    // A deleted file is kept up to date for a backup, but nothing in it is durable.
+                    if !self.check_deletion() {
+                        self.written = written.last.unwrap_or(self.written);
+                    }
                     if self.failure.take().is_some() {
                         tracing::info!("{}: the disk takes writes again", self.path.display());
                     }
@@ -283,9 +292,24 @@ impl Writer {
         if was_full && !self.free_space.is_full() {
             self.failure = self.failure.map(|(kind, _)| (kind, now()));
         }
-        let failure = self.failure.map(|(kind, _)| kind);
+        let is_deleted = self.check_deletion();
+        let failure = match self.failure {
+            _ if is_deleted => Some(DELETED),
+            // The file still exists, so its directory has only been renamed.
+            Some((DELETED, _)) => Some(io::ErrorKind::Other),
+            failure => failure.map(|(kind, _)| kind),
+        };
         let error = failure.or(self.free_space.is_full().then_some(io::ErrorKind::StorageFull));
         self.progress.report(self.written, error);
+    }
+
+    /// Returns whether the file has been deleted or replaced, and logs that once.
+    fn check_deletion(&mut self) -> bool {
+        if !self.is_deleted && self.deletion.is_deleted() {
+            tracing::error!("{}: {STORE_DELETED}", self.path.display());
+            self.is_deleted = true;
+        }
+        self.is_deleted
     }
 
     fn write(&mut self) -> io::Result<()> {
@@ -458,7 +482,8 @@ mod tests {
         let (free_space, creation_time) = (FreeSpace::of(&path), creation_time(&path));
         let (watermark, _) = Watermark::open(&folder.path().join("another")).unwrap();
         let position = Position::default();
-        let files = Files { database, path, creation_time, watermark, position };
+        let deletion = DeletionWatch::open(&path).unwrap();
+        let files = Files { database, path, creation_time, watermark, position, deletion };
         let writer = Writer::new(files, Fsync::Always, free_space, on_synced).unwrap();
         let writer = storage::WorkerThread::start(move |work: &_| writer.run(work)).unwrap();
         let ballot = Bytes::from_static(b"a vote");

@@ -144,6 +144,11 @@ impl AddressBook {
         self.entries.iter().filter(|(_, entry)| entry.is_unmet()).map(|(name, _)| name)
     }
 
+    /// Iterates over the [unmet](Self::unmet) members that are nodes.
+    pub(super) fn unmet_nodes(&self) -> impl Iterator<Item = &NodeName> {
+        self.unmet().filter(|&name| self.entries[name].kind == EntryKind::Node)
+    }
+
     /// Iterates over the addresses of the [unmet](Self::unmet) members.
     pub(super) fn unmet_addrs(&self) -> impl Iterator<Item = SocketAddr> {
         self.entries.values().filter(|entry| entry.is_unmet()).map(|entry| entry.addr)

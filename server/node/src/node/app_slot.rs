@@ -7,6 +7,7 @@ use kv_config::answers::HostFault;
 use kv_node_shared::{Observer, wall};
 use mio::Token;
 use rumormill::{Datagram, Event, EventKind, Instant};
+use rumormill_host::address_hints::GuessSettings;
 use rumormill_mio::{App, Ctl, Handle, LookupJob, NodeKey, receives, source_towards, spawn_lookup};
 
 use super::app::KvApp;
@@ -41,6 +42,7 @@ pub(super) struct RealHost {
     uptime_keeper: Option<SyncSender<()>>,
     /// The address on which the node listens, if the node guesses its advertised address.
     wildcard: Option<SocketAddr>,
+    has_seeds: bool,
 }
 
 impl RealHost {
@@ -48,13 +50,14 @@ impl RealHost {
         handle: Handle<Command>,
         uptime_file: Option<&UptimeFile>,
         wildcard: Option<SocketAddr>,
+        has_seeds: bool,
     ) -> Self {
         // A node must start on a full disk too, so that it can serve reads.
         let uptime_keeper = uptime_file.map(UptimeFile::keep).transpose().unwrap_or_else(|error| {
             tracing::warn!(%error, "the uptime cannot be saved, so a restart while the cell is away may end this node's sessions");
             None
         });
-        Self { handle, uptime_keeper, wildcard }
+        Self { handle, uptime_keeper, wildcard, has_seeds }
     }
 }
 
@@ -74,6 +77,10 @@ impl Host for RealHost {
 
     fn file_fault(&self) -> Option<HostFault> {
         HostFault::of_files()
+    }
+
+    fn address_guess(&self) -> Option<GuessSettings> {
+        self.wildcard.map(|bound| GuessSettings { wildcard: bound.ip(), has_seeds: self.has_seeds })
     }
 
     fn may_advertise(&self, addr: SocketAddr) -> bool {

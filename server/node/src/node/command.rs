@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_catalog::Record;
-use kv_config::answers::{Change, HostFault, JoinOutcome, KnownLeader, LeaderQuery};
+use kv_config::answers::{Change, JoinOutcome, KnownLeader, LeaderQuery};
 use rumormill::{AskId, Keyring};
 use tokio::sync::oneshot;
 
 use super::leader;
 use super::leave::LeaveReport;
 use super::snapshot::NodeSnapshot;
+use super::store_fault::StoreFault;
 use super::watchers::{self, VersionText};
 use super::write;
 use crate::disk::SnapshotReply;
@@ -98,7 +99,7 @@ pub(crate) enum Command {
         outcome: Result<(), String>,
     },
     /// Report of the writer thread: changes up to this number are durable, and the disk may be failing.
-    Saved(u64, Option<HostFault>),
+    Saved(u64, Option<StoreFault>),
     /// Takes a snapshot of the store on disk, for a backup.
     Snapshot(SnapshotReply),
     /// Announces a local service, or its removal, to the other nodes.

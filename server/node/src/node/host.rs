@@ -9,6 +9,7 @@ use bytes::Bytes;
 use kv_config::answers::HostFault;
 use kv_store::{Changes, Now};
 use rumormill::Instant;
+use rumormill_host::address_hints::GuessSettings;
 use rumormill_mio::LookupJob;
 
 use crate::disk::{Disk, SnapshotReply};
@@ -38,9 +39,11 @@ pub(super) trait Host: Debug {
     fn file_fault(&self) -> Option<HostFault>;
     /// Returns whether the node guesses its address, and can be reached at `addr` now.
     fn may_advertise(&self, addr: SocketAddr) -> bool;
+    /// Returns the settings from which the node guesses its address, or `None` if the address was given.
+    fn address_guess(&self) -> Option<GuessSettings>;
 }
 
-/// The writing side of a node's disk. The methods are those of [`Disk`], and none of them blocks.
+/// The writing side of a node's disk. The methods are those of [`Disk`], and none of them waits for a write.
 pub(super) trait StoreDisk: Debug {
     fn pending_len_max(&self) -> usize;
     fn pending_cleanups_max(&self) -> u64;
@@ -51,6 +54,7 @@ pub(super) trait StoreDisk: Debug {
     fn save_members(&self, members: Vec<SocketAddr>);
     fn save_address_book(&self, address_book: Bytes);
     fn request_snapshot(&self, reply: SnapshotReply);
+    fn is_deleted(&self) -> bool;
 }
 
 impl StoreDisk for Disk {
@@ -64,6 +68,10 @@ impl StoreDisk for Disk {
 
     fn pending_cleanups_max(&self) -> u64 {
         self.pending_cleanups_max()
+    }
+
+    fn is_deleted(&self) -> bool {
+        self.is_deleted()
     }
 
     fn flush(&self) {

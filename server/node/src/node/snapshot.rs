@@ -8,12 +8,15 @@ use kv_config::membership::{CONFLICT_SHOWN_MS, ChangeLog, exclusions, members_vi
 use kv_config::names;
 use kv_store::exchange::CLOCK_TOLERANCE_MS;
 use rumormill::{Instant, Node, Reach};
+use rumormill_host::address_hints::add_address_metrics;
+use rumormill_host::metrics::Metrics;
 use rumormill_mio::RuntimeStats;
 
 use super::address_book::AddressBook;
 use super::directory::cells::CellChoice;
 use super::election::Elector;
 use super::host::Host;
+use super::isolation::Isolation;
 use super::leader::{self, LeaderError};
 use super::metrics;
 use super::name_conflicts::NameConflicts;
@@ -39,6 +42,7 @@ pub(crate) struct NodeSnapshot<'a> {
     pub(super) clients: Option<&'a Clients>,
     pub(super) startup: &'a Startup,
     pub(super) address_book: &'a AddressBook,
+    pub(super) isolation: &'a Isolation,
     pub(super) name_conflicts: &'a NameConflicts,
     pub(super) is_leaving: bool,
     pub(super) has_catalog: bool,
@@ -59,7 +63,10 @@ impl NodeSnapshot<'_> {
         if let Some(reason) = self.startup.unready(self.node, replica) {
             return Some(reason);
         }
-        if let Some(fault) = self.store_service.disk_fault().or_else(|| self.host.file_fault()) {
+        if let Some(fault) = self.store_service.disk_fault() {
+            return Some(Unready::Store(fault));
+        }
+        if let Some(fault) = self.host.file_fault() {
             return Some(Unready::Host(fault));
         }
         // An empty node that has never met anybody may have taken itself for the first node only because a lookup failed.
@@ -98,6 +105,7 @@ impl NodeSnapshot<'_> {
             .chain(conflict)
             .chain(doubt)
             .chain(self.partial_reach_warning())
+            .chain(self.isolation.describe())
             .collect()
     }
 
@@ -131,6 +139,14 @@ impl NodeSnapshot<'_> {
         exclusions(self.node, self.now)
     }
 
+    /// Returns the metrics of gossip and of the store, and those of the Redis port if its `clients` are given.
+    pub(super) fn metrics(&self, clients: Option<&Clients>) -> Metrics {
+        let mut metrics =
+            metrics::collect(self.node, self.store_service, self.address_book, clients);
+        add_address_metrics(&mut metrics, self.node, self.host.address_guess());
+        metrics
+    }
+
     /// Returns the evidence for a diagnosis that only the event loop has, except the status.
     pub(super) fn evidence(&self) -> Evidence {
         let mut evidence = Evidence::new(false);
@@ -138,9 +154,7 @@ impl NodeSnapshot<'_> {
         evidence.excluded = self.exclusions();
         evidence.warnings = self.warnings();
         evidence.changes = self.changes.since(0);
-        evidence.add_metrics(
-            &metrics::collect(self.node, self.store_service, self.address_book, None).0,
-        );
+        evidence.add_metrics(&self.metrics(None).0);
         evidence
     }
 

@@ -11,7 +11,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_config::answers::HostFault;
 use kv_config::member_role::is_node;
 use kv_store::driver::{Handoff, Holders, LargeRumorLimiter, ReplicaDriver};
 use kv_store::plain::{Entry, Version};
@@ -26,6 +25,7 @@ pub(super) use handoff::HandoffOutcome;
 
 use super::host::Time;
 use super::persistence::Persistence;
+use super::store_fault::StoreFault;
 use super::thesis_sync::{self, ThesisSync};
 use super::write::WriteRejection;
 use super::write_latency::WriteLatencies;
@@ -266,7 +266,8 @@ impl StoreService {
 
     /// Lends the store to the Redis clients for one turn.
     pub(crate) fn store_access(&mut self, time: Time, is_leaving: bool) -> StoreAccess<'_> {
-        let (saved, disk_error) = (self.acknowledgeable(), self.disk_fault().map(HostFault::words));
+        let (saved, disk_error) =
+            (self.acknowledgeable(), self.disk_fault().map(StoreFault::message));
         StoreAccess { replica: &mut self.replica, now: time.into(), saved, disk_error, is_leaving }
     }
 
@@ -283,7 +284,7 @@ impl StoreService {
     }
 
     /// Returns the disk's fault, while the disk is failing.
-    pub(crate) fn disk_fault(&self) -> Option<HostFault> {
+    pub(crate) fn disk_fault(&self) -> Option<StoreFault> {
         self.disk.as_ref().and_then(Persistence::disk_fault)
     }
 
@@ -434,7 +435,7 @@ impl StoreService {
     }
 
     /// Handles a report of the writer thread: changes up to `number` are durable, and the disk may be failing.
-    pub(crate) fn on_saved(&mut self, number: u64, fault: Option<HostFault>) {
+    pub(crate) fn on_saved(&mut self, number: u64, fault: Option<StoreFault>) {
         self.disk.iter_mut().for_each(|disk| disk.on_saved(number, fault));
         self.replica.set_disk_failing(self.disk_fault().is_some());
     }

@@ -9,6 +9,8 @@ use kv_config::greeting::NO_SEED_REACHED;
 use kv_config::names;
 use rumormill::{Instant, NodeName};
 
+use super::store_fault::StoreFault;
+
 /// Interval at which the log looks at the reason. A start that takes less time logs nothing.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -27,6 +29,7 @@ pub(super) enum Unready {
     GoneNodes(Vec<NodeName>),
     Fetching,
     NoCatalog,
+    Store(StoreFault),
     Host(HostFault),
     TooManyWriters,
     DoubtfulVote(VoteDoubt),
@@ -72,6 +75,7 @@ impl fmt::Display for Unready {
             ),
             Self::Fetching => f.write_str("the node is still fetching what others have written"),
             Self::NoCatalog => f.write_str("the node is still fetching the service catalog"),
+            Self::Store(fault) => fault.fmt(f),
             Self::Host(fault) => fault.fmt(f),
             Self::TooManyWriters => f.write_str("the store has too many writers to accept this one: delete the keys of departed nodes"),
             Self::DoubtfulVote(doubt) => doubt.fmt(f),

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::{Duration, SystemTime};
 
+use rumormill_host::storage::name_owner;
 use rumormill_mio::wall_clock;
 
 use super::uptime::REPORT_INTERVAL;
@@ -51,7 +52,8 @@ impl UptimeFile {
         let mut options = File::options();
         #[cfg(unix)]
         std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-        let mut file = options.write(true).create(true).truncate(true).open(&self.path)?;
+        let file = options.write(true).create(true).truncate(true).open(&self.path);
+        let mut file = file.map_err(|error| name_owner(&self.path, error))?;
         writeln!(file, "{VERSION}{}", self.since.as_millis())?;
         // A disk that hangs must not block the event loop.
         let (sender, signs_of_life) = sync_channel(1);

@@ -5,12 +5,13 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_config::answers::HostFault;
 use kv_node_shared::thesis::ThesisError;
 use kv_store::plain::Version;
 use rumormill::Instant;
 use thiserror::Error;
 use tokio::sync::oneshot;
+
+use super::store_fault::StoreFault;
 
 /// Maximum time for which a write waits for the network.
 const THROTTLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -41,7 +42,7 @@ pub(crate) enum WriteRejection {
     },
     /// The disk is failing.
     #[error("{0}")]
-    Disk(HostFault),
+    Disk(StoreFault),
     /// The node is leaving.
     #[error("the node is leaving the cluster and takes no more writes")]
     Leaving,
@@ -52,8 +53,8 @@ pub(crate) enum WriteRejection {
     Backlogged,
 }
 
-impl From<HostFault> for WriteRejection {
-    fn from(fault: HostFault) -> Self {
+impl From<StoreFault> for WriteRejection {
+    fn from(fault: StoreFault) -> Self {
         Self::Disk(fault)
     }
 }
@@ -138,7 +139,7 @@ impl PendingWrites {
     }
 
     /// Fails all pending writes because of a disk fault. They may or may not persist.
-    pub(super) fn fail_all(&mut self, fault: HostFault) {
+    pub(super) fn fail_all(&mut self, fault: StoreFault) {
         let held = self.held.drain(..).map(|(_, _, reply)| reply);
         for reply in held.chain(self.new.drain(..).map(|(_, reply)| reply)) {
             let _ = reply.send(Err(fault.into()));
@@ -191,7 +192,7 @@ mod tests {
             }
             answers.push(answer);
         }
-        writes.fail_all(HostFault::DiskFull);
+        writes.fail_all(StoreFault::FULL);
         for mut answer in answers {
             let refused = answer.try_recv().unwrap().unwrap_err().to_string();
             assert!(refused.contains("full") && refused.contains("make room"), "{refused}");

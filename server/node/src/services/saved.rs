@@ -15,7 +15,7 @@ use std::time::Duration;
 use kv_catalog::{ExternalNode, Health};
 use kv_config::answers::DISK_TIMEOUT;
 use kv_config::fnv::Fnv1a;
-use rumormill_host::storage::{self, WorkerThread};
+use rumormill_host::storage::{self, WorkerThread, name_owner};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::oneshot;
@@ -183,7 +183,7 @@ pub(super) fn load(data_dir: &Path) -> Result<Vec<SavedEntry>, FileError> {
     let path = data_dir.join(FILE);
     let entries = match fs::read(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(error) => return Err(FileError::new(&path, error.to_string())),
+        Err(error) => return Err(FileError::new(&path, name_owner(&path, error).to_string())),
         Ok(text) => parse(&text).map_err(|reason| unusable(data_dir, &reason))?,
     };
     Ok(entries.into_values().collect())

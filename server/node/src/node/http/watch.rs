@@ -45,6 +45,7 @@ pub(super) const HELP: &str = "GET /members           the members, JSON\n\
      GET /leader            who leads, JSON; ?key=K for the leader of a key\n\
      GET /events?after=N    changes after number N, JSON; &wait_ms=M waits for one\n\
      GET /healthz, /readyz  whether the node runs, and whether it has caught up\n\
+     GET /readyz?connected  also fails while the node is alone after losing nodes\n\
      GET /metrics           figures for Prometheus\n\
      GET /status            what this address shows in a browser, JSON\n";
 
@@ -145,9 +146,16 @@ pub(super) async fn health(
     read_node(&handle, |_| "the node runs\n").await
 }
 
-pub(super) async fn readiness(State(handle): State<Handle<Command>>) -> Result<String, HttpError> {
-    let (unready, warnings) = read_node(&handle, |snapshot| {
-        (snapshot.unready().map(|why| why.to_string()), snapshot.warnings())
+pub(super) async fn readiness(
+    State(handle): State<Handle<Command>>,
+    RawQuery(query): RawQuery,
+) -> Result<String, HttpError> {
+    // Other parameters are ignored, because some probes add one to get past caches.
+    let needs_others =
+        QueryParams::pick(query.as_deref(), &["connected"]).boolean("connected")? == Some(true);
+    let (unready, warnings) = read_node(&handle, move |snapshot| {
+        let isolation = || snapshot.isolation.describe().filter(|_| needs_others);
+        (snapshot.unready().map(|why| why.to_string()).or_else(isolation), snapshot.warnings())
     })
     .await?;
     if let Some(why) = unready {
@@ -163,12 +171,7 @@ pub(super) async fn metrics(
     State(state): State<HttpState>,
 ) -> Result<impl IntoResponse, HttpError> {
     let mut metrics = read_node(&state.handle, |snapshot| {
-        let mut metrics = metrics::collect(
-            snapshot.node,
-            snapshot.store_service,
-            snapshot.address_book,
-            snapshot.clients,
-        );
+        let mut metrics = snapshot.metrics(snapshot.clients);
         let help = "Datagrams dropped for hosts that do not answer ARP, or at a full socket.";
         metrics.add("packets_shed_total", help, snapshot.runtime_stats.datagrams_shed);
         let help = "Datagrams that the system refused to send; the log has the reason.";

@@ -119,7 +119,7 @@ impl Fleet {
             Some(Unready::Fetching) if run.was_ready => Some(Rule::FallsBehind),
             Some(Unready::Fetching) => Some(Rule::AwaitsKeys),
             Some(Unready::NoCatalog) => Some(Rule::AwaitsCatalog),
-            Some(Unready::Host(_)) => Some(Rule::DiskFault),
+            Some(Unready::Store(_) | Unready::Host(_)) => Some(Rule::DiskFault),
             Some(Unready::DoubtfulVote(_)) => Some(Rule::DoubtfulVote),
             Some(Unready::NameTaken | Unready::TooManyWriters) => None,
             None if replica.silent_members() == replica.members().max(1) => {

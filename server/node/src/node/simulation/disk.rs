@@ -161,6 +161,10 @@ impl StoreDisk for MemoryDisk {
     }
 
     // This disk delays no sync.
+    fn is_deleted(&self) -> bool {
+        false
+    }
+
     fn flush(&self) {}
 
     fn save_idle_copy_id(&self, id: String) {

@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use kv_config::answers::HostFault;
 use rumormill::{Event, EventKind, Instant, NodeName};
+use rumormill_host::address_hints::GuessSettings;
 use rumormill_mio::LookupJob;
 use rumormill_sim::{App, Ctl};
 
@@ -38,6 +39,10 @@ impl Host for VirtualHost {
 
     fn may_advertise(&self, _: SocketAddr) -> bool {
         false
+    }
+
+    fn address_guess(&self) -> Option<GuessSettings> {
+        None
     }
 
     fn file_fault(&self) -> Option<HostFault> {

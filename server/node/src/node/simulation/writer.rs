@@ -7,6 +7,7 @@ use rumormill::Instant;
 
 use super::disk::MemoryDisk;
 use crate::node::command::Command;
+use crate::node::store_fault::StoreFault;
 
 /// Interval between checks of the free space while nothing is written.
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -84,7 +85,8 @@ impl VirtualWriter {
         self.check_at = now + SPACE_CHECK_INTERVAL;
         let is_full = matches!(self.fault_at(now), Some(DiskFault::NearlyFull | DiskFault::Full));
         self.reported = self.failure.or(is_full.then_some(HostFault::DiskFull));
-        (before != (self.saved, self.reported)).then_some(Command::Saved(self.saved, self.reported))
+        let report = Command::Saved(self.saved, self.reported.map(StoreFault::Disk));
+        (before != (self.saved, self.reported)).then_some(report)
     }
 
     pub(super) fn schedule_sync(&mut self, now: Instant) {
