@@ -15,6 +15,8 @@ step_scenarios() {
     check tests/import_functions.py "$KV"
     check tests/steady_view.py "$KV"
     check tests/agent.py "$KV"
+    check tests/isolation.py "$KV"
+    check tests/terminals.py "$KV"
 }
 
 # No stranger, stalled log or other team harms a node or a server, and certificates and the audit log hold.
@@ -58,13 +60,14 @@ step_large_cell() {
     check tests/redis/full.py "$KV" --keys 20000
 }
 
-# Cells and nodes survive disks that are damaged, full, hang or fail a sync, and their files shrink.
+# Cells and nodes survive disks that are damaged, full, hang or fail a sync. Their files shrink, and they notice a deletion.
 step_disks() {
     needs_program
     check tests/damage.py "$KV" --rounds 10
     check tests/full_disk.py "$KV"
     check tests/failing_disks.py "$KV"
     check tests/disk_space.py "$KV"
+    check tests/data_dirs.py "$KV"
 }
 
 # What clients of a cell see under faults and power cuts is linearizable.
