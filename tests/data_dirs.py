@@ -45,6 +45,17 @@ def deleted_store(context: Context) -> None:
     expect(node.get("/kv/colour").body == b"red", "the backup lacks the key")
 
 
+def emptied_volume(context: Context) -> None:
+    """The backup of a deleted store needs no temporary directory while the data directory exists, as in a container."""
+    node = start_with_key(context, "--fsync", "always", env={"TMPDIR": str(context.folder / "missing")})
+    shutil.rmtree(node.data_dir)
+    refused = node.cli("backup", context.folder / "backup")
+    expect(not refused.ok and "make the data directory again" in refused.text, "the error has no advice:", refused.text)
+    node.data_dir.mkdir()
+    saved = node.cli("backup", context.folder / "backup")
+    expect(saved.ok, "the backup has failed:", saved.text)
+
+
 def replaced_store(context: Context) -> None:
     """An idle node notices that a rename has replaced its store, and its leave succeeds because another node has the keys."""
     node = start_with_key(context)
@@ -113,4 +124,4 @@ def files_of_root(context: Context) -> None:
 
 
 if __name__ == "__main__":
-    main(deleted_store, replaced_store, leave_at_once, renamed_directory, deleted_cell, files_of_root)
+    main(deleted_store, emptied_volume, replaced_store, leave_at_once, renamed_directory, deleted_cell, files_of_root)

@@ -6,7 +6,7 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use redb::{Database, ReadTransaction, ReadableTable as _};
 use rumormill_host::storage::{self, StorageError};
@@ -38,20 +38,31 @@ impl StoreSnapshot {
     ///
     /// Calls `on_progress` each time that the disk has taken a part of the copy.
     pub(crate) fn copy(self, on_progress: fn()) -> io::Result<File> {
-        let path = if self.path.exists() {
+        let has_file = self.path.exists();
+        if has_file {
             storage::require_space_for_copy(&self.path)?;
-            self.path.with_extension("redb.copying")
-        } else {
-            // The data directory has been deleted or renamed, and the node may lack the right to create it again. Other
-            // users can write to the temporary directory, so they must not be able to guess the name.
-            let random = u128::from_be_bytes(rumormill_mio::entropy()?);
-            std::env::temp_dir().join(format!("kv-demo-backup-{random:032x}"))
-        };
+        }
+        if has_file || self.path.parent().is_some_and(Path::is_dir) {
+            return self.copy_through(&self.path.with_extension("redb.copying"), on_progress);
+        }
+        // The data directory has been deleted or renamed, and the node may lack the right to create it again. Other
+        // users can write to the temporary directory, so they must not be able to guess the name.
+        let (folder, random) =
+            (std::env::temp_dir(), u128::from_be_bytes(rumormill_mio::entropy()?));
+        let path = folder.join(format!("kv-demo-backup-{random:032x}"));
+        self.copy_through(&path, on_progress).map_err(|error| {
+            let advice = "make the data directory again, so that the copy can go there";
+            io::Error::new(error.kind(), format!("{}: {error}; {advice}", folder.display()))
+        })
+    }
+
+    /// Makes the copy in a file that has this path only until it is open.
+    fn copy_through(&self, path: &Path, on_progress: fn()) -> io::Result<File> {
         // A crash may have left this file.
-        let _ = fs::remove_file(&path);
-        let opened = storage::open(&path).map_err(to_io_error);
-        let file = File::open(&path);
-        let _ = fs::remove_file(&path);
+        let _ = fs::remove_file(path);
+        let opened = storage::open(path).map_err(to_io_error);
+        let file = File::open(path);
+        let _ = fs::remove_file(path);
         self.copy_to(&opened?, on_progress).map_err(to_io_error)?;
         file
     }
