@@ -15,9 +15,9 @@ use kv_config::{HTTP_TOKEN, SeedAddr};
 use rumormill_lock::Tls;
 use rumormill_lock::blocking::Client;
 use rumormill_lock::tls::explain_failure;
-use ureq::Proxy;
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{Connector as _, DefaultConnector};
+use ureq::{Proxy, ProxyProtocol};
 use zeroize::Zeroizing;
 
 use self::transport::TlsConnector;
@@ -81,7 +81,10 @@ pub(crate) fn proxy_for(addr: &SeedAddr) -> Option<Proxy> {
         return None;
     }
     let url = root_url(addr).parse().ok()?;
-    Proxy::try_from_env().filter(|proxy| !proxy.is_no_proxy(&url))
+    // The HTTP client is built without SOCKS, and connects directly instead.
+    let is_http =
+        |proxy: &Proxy| matches!(proxy.protocol(), ProxyProtocol::Http | ProxyProtocol::Https);
+    Proxy::try_from_env().filter(|proxy| is_http(proxy) && !proxy.is_no_proxy(&url))
 }
 
 /// Returns whether a host means the machine of whoever connects to it. No name is resolved.
@@ -96,7 +99,7 @@ fn is_this_machine(host: &str) -> bool {
 pub(crate) fn proxy_hint(addr: &SeedAddr) -> String {
     proxy_for(addr).map_or_else(String::new, |proxy| {
         format!(
-            ". The request used the environment's proxy {}:{}: to connect directly, add {} to no_proxy",
+            ". The request used the environment's proxy {}:{}: to connect directly, add {} to NO_PROXY",
             proxy.host(),
             proxy.port(),
             addr.host

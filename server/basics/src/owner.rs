@@ -4,8 +4,8 @@ use std::io;
 use std::path::Path;
 
 /// Advice for a data directory to which the access is denied. Another directory would abandon the data.
-pub const OWN_THE_FOLDER: &str =
-    "make this user the owner of the folder and its files, with write access";
+pub const OWN_THE_FOLDER: &str = "create the folder of --data-dir if it is missing, and make this user \
+    the owner of that folder and its files, with write access";
 
 /// Adds the owner of `path` and the user of this process to a denied access, if the two differ. Any other error is returned
 /// unchanged.

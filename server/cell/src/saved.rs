@@ -6,8 +6,8 @@ use crate::parcel::Parcel;
 
 /// Message of a server whose open database or journal has been deleted. `kv-demo doctor` recognises the words "deleted or
 /// replaced".
-pub(crate) const FILES_DELETED: &str = "this server's files have been deleted or replaced, so it refuses writes: save the cell \
-    with `kv-demo cell backup FILE` before you stop the server";
+pub(crate) const FILES_DELETED: &str = "this server's files have been deleted or replaced, so it refuses writes: before you stop \
+    the server, save the cell with `kv-demo cell backup FILE` at its leader, or here with `--stale`";
 
 /// Content of a server's disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -155,7 +155,7 @@ fn disk_finding(name: &str, damage: &str) -> Problem {
         ),
         "stalled-disk" => Problem::new(
             format!("the disk of the cell's server {name} hangs or is very slow"),
-            "check that disk; the server goes on by itself when the disk responds again",
+            "check that disk, and the server's log; unless its files were deleted, the server goes on by itself when the disk responds again",
         ),
         damage => Problem::new(
             format!("the disk of the cell's server {name} is damaged ({damage})"),

@@ -248,7 +248,7 @@ impl fmt::Display for AddrFix {
                 write!(f, "write {addr}, or [{whole}] if all of it is the address")
             }
             Fix::Gossip => f.write_str("this is an HTTP address: write the node's gossip address"),
-            Fix::Commas => f.write_str("a list needs commas between its addresses, not blanks"),
+            Fix::Commas => f.write_str("give only one address, or use commas instead of blanks where a list is allowed"),
             Fix::Quoted(form) => write!(f, "leave the quotes out, and {form}"),
             Fix::Form(form) => f.write_str(form),
         }
