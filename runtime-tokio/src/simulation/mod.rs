@@ -213,6 +213,13 @@ impl Simulation {
         self.0.change_host(host, |host| host.is_udp_blocked = true);
     }
 
+    /// Silently drops all further packets of the host's open streams, like a firewall that has restarted and forgotten its
+    /// connections. Neither end gets an error for a quarter of an hour. New streams work.
+    #[track_caller]
+    pub fn forget_streams(&self, host: &str) {
+        self.0.change_host(host, |host| host.firewall_restarts += 1);
+    }
+
     /// Limits a host's link to this many bits per second in each direction, until [`heal`](Self::heal).
     ///
     /// All datagrams and streams of the host share the link. A datagram is dropped if it would wait for over 200 ms.

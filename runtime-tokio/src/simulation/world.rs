@@ -71,6 +71,8 @@ pub(super) struct Host {
     pub(super) delay: Duration,
     pub(super) loss_percent: u8,
     pub(super) is_udp_blocked: bool,
+    /// Number of times that the host's firewall has forgotten its connections.
+    pub(super) firewall_restarts: u64,
     /// The two directions of the host's link. `None` means unlimited bandwidth.
     pub(super) uplink: Option<Link>,
     pub(super) downlink: Option<Link>,
@@ -327,6 +329,12 @@ impl World {
     pub(super) fn is_udp_blocked(&self, from: HostId, to: HostId) -> bool {
         let hosts = &lock(&self.state).hosts;
         hosts[from].is_udp_blocked || hosts[to].is_udp_blocked
+    }
+
+    /// Returns how often the firewalls of two hosts have forgotten their connections.
+    pub(super) fn count_firewall_restarts(&self, from: HostId, to: HostId) -> u64 {
+        let hosts = &lock(&self.state).hosts;
+        hosts[from].firewall_restarts + hosts[to].firewall_restarts
     }
 
     /// Returns the links with limited bandwidth that a packet between two hosts must pass.

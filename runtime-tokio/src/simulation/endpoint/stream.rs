@@ -148,9 +148,16 @@ async fn carry(
     pipes: Pipes,
     mut segments: mpsc::UnboundedReceiver<(Instant, Segment)>,
 ) {
+    let firewall_restarts = world.count_firewall_restarts(from, to);
     while let Some((sent_at, segment)) = segments.recv().await {
         world.record_traffic((from, to, &segment));
-        if let Err(error) = travel(&world, from, to, sent_at).await {
+        let mut outcome = travel(&world, from, to, sent_at).await;
+        if world.count_firewall_restarts(from, to) != firewall_restarts {
+            // A firewall drops every retransmission of a stream that it has forgotten.
+            sleep_until(sent_at + DELIVERY_TIMEOUT).await;
+            outcome = Err(ErrorKind::TimedOut);
+        }
+        if let Err(error) = outcome {
             // The peer does not notice the broken stream until its next write, which is answered with a reset.
             lock(&pipes.incoming).is_abandoned = true;
             return pipes.fail(error);
