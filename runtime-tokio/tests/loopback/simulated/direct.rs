@@ -134,3 +134,35 @@ fn a_long_message_does_not_time_out_while_tcp_backs_off_after_an_outage() {
         Ok(())
     });
 }
+
+#[test]
+fn a_long_message_and_those_behind_it_arrive_after_a_firewall_has_forgotten_their_stream() {
+    let mut judged = 0;
+    simulate(0..8, async |sim| {
+        let [ada, bob, _eve, _joe] = start_joined(&sim, ["ada", "bob", "eve", "joe"]).await;
+        sim.set_bandwidth("bob", 1_000_000);
+        let mut receipts = vec![ada.send(&bob.name(), Channel(1), &vec![1; 600_000]).await?];
+        sleep(3 * SECOND).await;
+        sim.partition(&["bob"]);
+        sim.forget_streams("bob");
+        for _ in 0..20 {
+            receipts.push(ada.send(&bob.name(), Channel(1), b"short").await?);
+        }
+        // Only a refuted suspicion tells the sender of the outage, so the outage must last for one.
+        sleep(SECOND * 7 / 2).await;
+        sim.heal();
+        for receipt in receipts {
+            match receipt.await {
+                // The suspicion may also end in a death.
+                Err(MessageFailure::RecipientFailed) => return Ok(()),
+                outcome => outcome?,
+            }
+        }
+        judged += 1;
+        Ok(())
+    });
+    assert!(
+        judged >= 5 || std::env::var_os("RUMORMILL_SEED").is_some(),
+        "only {judged} seeds count"
+    );
+}
