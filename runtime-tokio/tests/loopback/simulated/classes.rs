@@ -118,6 +118,35 @@ fn an_announcement_waits_for_a_write_that_has_taken_another_feed() {
 }
 
 #[test]
+fn a_steady_writer_follows_its_broadcasts_again_some_seconds_after_a_large_one() {
+    // Steady broadcasts of 10 kB keep the common feed busy.
+    for steady_len in [1, 10_000] {
+        simulate([0], async |sim| {
+            let [ada, bob, _eve] = start_joined(&sim, HOSTS).await;
+            sim.set_bandwidth("ada", 100_000_000);
+            sim.set_delay("eve", 75 * MOMENT);
+            ada.call(|node, _| node.set_traffic_class(WRITES, TrafficClass::Writes));
+            let send_steadily = async |rounds| {
+                for mark in 0..rounds {
+                    ada.broadcast(SMALL, &vec![mark; steady_len]).await.unwrap();
+                    ada.broadcast(WRITES, &[mark + 1]).await.unwrap();
+                    sleep(50 * MOMENT).await;
+                }
+            };
+            send_steadily(100).await;
+            ada.broadcast(SMALL, &vec![0; 2_000_000]).await?;
+            send_steadily(200).await;
+            let marks = spawn(read_marks(bob.events()));
+            send_steadily(40).await;
+            let marks = marks.await?;
+            let expected: Vec<_> = (0..40).flat_map(|mark| [mark, mark + 1]).collect();
+            assert!(marks.ends_with(&expected), "{marks:?}");
+            Ok(())
+        });
+    }
+}
+
+#[test]
 fn all_feeds_share_one_memory_limit_and_a_leave_counts_what_each_gives_up() {
     simulate([0], async |sim| {
         let [ada, _bob] = start_joined(&sim, ["ada", "bob"]).await;
