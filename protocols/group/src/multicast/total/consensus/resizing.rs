@@ -13,6 +13,7 @@ use super::Consensus;
 use crate::machine::Peer;
 use crate::multicast::total::message::{MemberReport, OrderMessage, Stage};
 use crate::multicast::total::wire::SEATS_MAX;
+use crate::votes::PROMISE;
 
 impl Consensus {
     // ── The leader's side ───────────────────────────────────────────────────────────────────────
@@ -90,6 +91,8 @@ impl Consensus {
         self.messages.extend(others().map(|peer| (peer.clone(), message.bytes())));
         self.votes.resign(now);
         self.update_role(now);
+        // A handover is no loss of the majority, so this member waits for the successor as long as its followers do.
+        self.following.lease_until = Some(now + PROMISE);
     }
 
     pub(crate) fn on_hand_over(&mut self, now: Instant, from: &Peer, epoch: u64, successor: &Peer) {
