@@ -47,7 +47,7 @@ def deleted_store(context: Context) -> None:
 
 def emptied_volume(context: Context) -> None:
     """The backup of a deleted store needs no temporary directory while the data directory exists, as in a container."""
-    node = start_with_key(context, "--fsync", "always", env={"TMPDIR": str(context.folder / "missing")})
+    node = start_with_key(context, "--fsync", "always", env={"TMPDIR": str(context.program)})
     shutil.rmtree(node.data_dir)
     refused = node.cli("backup", context.folder / "backup")
     expect(not refused.ok and "make the data directory again" in refused.text, "the error has no advice:", refused.text)
@@ -119,7 +119,9 @@ def files_of_root(context: Context) -> None:
         member.start()
         expect(member.wait() != 0, "the start has not failed")
         error = member.log(latest_run=True)
-        expect(f"belongs to root, but this process runs as user {OTHER_USER}" in error, "the error names no owner:", error)
+        expect(
+            f"belongs to root, but this process runs as user {OTHER_USER}" in error, "the error names no owner:", error
+        )
         expect("another" not in error, "the advice would abandon the data:", error)
 
 
