@@ -26,8 +26,9 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 WORK = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "regressions"
-# Both builds need the same network, so an older commit gets today's model of streams.
-STREAM_MODEL = "runtime-tokio/src/simulation/endpoint/stream.rs"
+# Both builds need the same network, so an older commit gets today's model of it.
+SIMULATION = Path("runtime-tokio/src/simulation")
+NETWORK_MODEL = ("mod.rs", "world.rs", "endpoint/stream.rs")
 # For each unit, a figure is worse if it exceeds the old figure times the factor, plus the margin. An activity that gets
 # faster overtakes others more often, so overtaking counts only where it hardly ever happened.
 TOLERANCES = {"ms": (1.3, 20.0), "count": (1.5, 0.4), "kB": (1.2, 20.0), "%": (10.0, 2.0)}
@@ -50,14 +51,15 @@ def call(*command: str | Path, stdin: bytes | None = None) -> bytes:
 
 def export(version: str) -> Path:
     """Returns a directory with the source of a commit. A directory stands for itself."""
-    if (Path(version) / STREAM_MODEL).exists():
+    if (version / SIMULATION).exists():
         return Path(version).resolve()
     commit = call("git", "rev-parse", "--short=12", "--verify", f"{version}^{{commit}}").decode().strip()
     tree = WORK / f"source-{commit}"
     tree.mkdir(parents=True, exist_ok=True)
     # Both commands keep the files' times, so Cargo builds a commit only once.
     call("tar", "-xC", tree, stdin=call("git", "archive", commit))
-    shutil.copy2(ROOT / STREAM_MODEL, tree / STREAM_MODEL)
+    for file in NETWORK_MODEL:
+        shutil.copy2(ROOT / SIMULATION / file, tree / SIMULATION / file)
     return tree
 
 
@@ -127,10 +129,32 @@ class Difference:
         return (self.new + margin) / (self.old + margin)
 
 
+@dataclass
+class Price:
+    """A line of accepted.toml."""
+
+    figure: str
+    plan: str
+    # The largest increase that the line excuses, in the figure's unit.
+    ceiling: float
+
+    def covers(self, figure: str, description: str, increase: float) -> bool:
+        is_named = re.search(self.figure, figure) and re.search(self.plan, description, re.DOTALL)
+        return bool(is_named) and increase <= self.ceiling
+
+
+def read_prices() -> dict[str, Price]:
+    lines = tomllib.loads((HERE / "accepted.toml").read_text())
+    for name, line in lines.items():
+        if not isinstance(line, dict) or set(line) != {"figure", "plan", "ceiling"}:
+            print(f'Give "{name}" in accepted.toml a figure, a plan and a ceiling, and nothing else.', file=sys.stderr)
+            sys.exit(2)
+    return {name: Price(**line) for name, line in lines.items()}
+
+
 class Comparison:
-    def __init__(self, old: Path, new: Path) -> None:
-        self.old, self.new = old, new
-        self.prices: dict[str, dict[str, str]] = tomllib.loads((HERE / "accepted.toml").read_text())
+    def __init__(self, old: Path, new: Path, prices: dict[str, Price]) -> None:
+        self.old, self.new, self.prices = old, new, prices
         # The plans in which the new build has panicked or hung. One such run is enough for an alarm.
         self.broken: set[int] = set()
         # The plans in which the old build has done so. They cannot be compared.
@@ -139,11 +163,9 @@ class Comparison:
     def describe(self, plan: int) -> str:
         return call(self.new, str(plan)).decode()
 
-    def find_price(self, figure: str, description: str) -> str:
-        for name, price in self.prices.items():
-            if re.search(price["figure"], figure) and re.search(price["plan"], description, re.DOTALL):
-                return name
-        return ""
+    def find_difference(self, plan: int, description: str, figure: str, old: float, new: float) -> Difference:
+        names = (name for name, price in self.prices.items() if price.covers(figure, description, new - old))
+        return Difference(plan, figure, old, new, next(names, ""))
 
     def run_both(self, plan: int, repetition: int) -> tuple[Figures, Figures]:
         old, new = (measure(program, plan, 100 * plan + repetition) for program in (self.old, self.new))
@@ -165,13 +187,15 @@ class Comparison:
             if score < needed or not is_worse(figure, before, after):
                 break
             if score >= CERTAIN:
-                return Difference(plan, figure, before, after, "")
+                # The first run may have exceeded a ceiling by chance, so the means decide.
+                difference = self.find_difference(plan, self.describe(plan), figure, before, after)
+                return None if difference.price else difference
         return None
 
     def compare(self, plan: int) -> list[Difference]:
         """Returns all figures of a plan's first run."""
         (old, new), description = self.run_both(plan, 0), self.describe(plan)
-        return [Difference(plan, it, old[it], new[it], self.find_price(it, description)) for it in sorted(old | new)]
+        return [self.find_difference(plan, description, it, old[it], new[it]) for it in sorted(old | new)]
 
     def find_examples(self, cases: list[Difference]) -> list[Difference]:
         """Runs the suspicious cases again, the worst first, and returns some that stay worse."""
@@ -223,7 +247,7 @@ def parse_arguments() -> argparse.Namespace:
 
 
 def main() -> int:
-    args = parse_arguments()
+    args, prices = parse_arguments(), read_prices()
     WORK.mkdir(parents=True, exist_ok=True)
     with (WORK / "lock").open("w") as lock:
         # Two comparisons at once would otherwise take each other's programs.
@@ -231,7 +255,7 @@ def main() -> int:
         old, new = export(args.old), export(args.new)
         has_queries = all((tree / "runtime-tokio/src/query.rs").exists() for tree in (old, new))
         flags = [] if has_queries else ["--no-default-features"]
-        comparison = Comparison(build(old, "old", flags), build(new, "new", flags))
+        comparison = Comparison(build(old, "old", flags), build(new, "new", flags), prices)
     kinds: dict[tuple[str, str], list[Difference]] = defaultdict(list)
     # Figures that tend to have one cause share their examples, because each example costs dozens of runs.
     families: dict[str, list[Difference]] = defaultdict(list)

@@ -37,6 +37,8 @@ pub struct Call {
     due_at: Instant,
     /// Whether this is the short call that ends a loop. Such calls would otherwise be the median among a few large ones.
     is_last: bool,
+    /// The id of the earlier write whose value this call overwrites.
+    pub overwrites: Option<usize>,
     pub outcome: Outcome,
     /// For each host, the time at which the payload arrived there, or at which its answer came back.
     arrivals: [Option<Instant>; HOSTS_MAX],
@@ -58,6 +60,7 @@ impl Journal {
             source,
             due_at,
             is_last,
+            overwrites: None,
             outcome: Outcome::Unsent,
             arrivals: [None; HOSTS_MAX],
         });
@@ -65,10 +68,17 @@ impl Journal {
     }
 
     /// Records an arrival, and returns whether it is a duplicate.
+    ///
+    /// A map may skip a value that was overwritten, so a write also counts as the arrival of those that it overwrites.
     pub fn add_arrival(&mut self, id: usize, host: usize) -> bool {
-        let arrival = &mut self.calls[id].arrivals[host];
-        let is_duplicate = arrival.is_some();
-        arrival.get_or_insert_with(Instant::now);
+        let is_duplicate = self.calls[id].arrivals[host].is_some();
+        let mut next = Some(id);
+        while let Some(call) = next.map(|id| &mut self.calls[id])
+            && call.arrivals[host].is_none()
+        {
+            call.arrivals[host] = Some(Instant::now());
+            next = call.overwrites;
+        }
         is_duplicate
     }
 

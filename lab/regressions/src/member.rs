@@ -1,13 +1,13 @@
 //! The program that each member runs. It uses the library as a service would, and writes what it sees into the journal.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use rumormill_tokio::rumormill::{Channel, EventKind, NodeName};
 use rumormill_tokio::rumormill_group::multicast::{Order, total::Way};
 use rumormill_tokio::simulation::Simulation;
-use rumormill_tokio::{Cluster, Group, GroupEvent, Map};
+use rumormill_tokio::{Cluster, Election, ElectionMethod, Group, GroupEvent, Map};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::journal::{Journal, Outcome, Source};
@@ -15,6 +15,8 @@ use crate::plan::{DURATION_MAX, Kind, Plan};
 
 /// Time for which a caller waits beyond the duration of the handler.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time by which the other members enter an election later than its first candidate.
+const CANDIDATE_LEAD: Duration = Duration::from_secs(6);
 const READINESS_INTERVAL_MS: u64 = 50;
 
 /// The state that all members of a run share.
@@ -48,6 +50,7 @@ pub struct Member {
     /// The handles of the activities that need one.
     maps: BTreeMap<usize, Map>,
     groups: BTreeMap<usize, Group>,
+    election: OnceLock<Election>,
     pub is_leaving: Mutex<bool>,
 }
 
@@ -60,6 +63,7 @@ impl Member {
             cluster: stage.sim.start(&host_name(host)).await,
             maps: BTreeMap::new(),
             groups: BTreeMap::new(),
+            election: OnceLock::new(),
             is_leaving: Mutex::new(false),
         };
         member.set_tag(stage.plan.hosts[host].tag_len);
@@ -77,6 +81,7 @@ impl Member {
             }
         }
         member.spawn(Self::join);
+        member.spawn(Self::enter_election);
         member
     }
 
@@ -128,6 +133,22 @@ impl Member {
             }
             sleep(Duration::from_millis(READINESS_INTERVAL_MS)).await;
         }
+    }
+
+    async fn enter_election(self: Arc<Self>) {
+        let plan = &self.stage.plan;
+        let Some(first_candidate) = plan.first_candidate else { return };
+        if self.host != first_candidate {
+            sleep(CANDIDATE_LEAD).await;
+        }
+        match self.cluster.elect("e", ElectionMethod::majority_of(plan.hosts.len(), "vote")) {
+            Ok(election) => _ = self.election.set(election),
+            Err(_) => self.journal().add("Tags: errors (count)", 1),
+        }
+    }
+
+    pub fn leads(&self) -> bool {
+        self.election.get().is_some_and(Election::leads)
     }
 
     /// Records a payload, and returns whether it is a duplicate.
@@ -194,17 +215,25 @@ impl Member {
         let bursts = (0..).map(|number| (activity.interval * number, activity.burst, activity.len));
         let is_sender = activity.senders.contains(&self.host);
         let bursts = bursts.take_while(|&(offset, ..)| is_sender && offset < activity.duration);
+        let mut first_len = activity.first_len.filter(|_| is_sender);
+        let mut ids = Vec::new();
         // One late, short call of every member shows whether the events have done lasting harm.
         for (offset, count, len) in bursts.chain([(DURATION_MAX, 1, size_of::<usize>())]) {
             let due_at = first_at + offset;
             sleep_until(due_at).await;
             for _ in 0..count {
                 let id = self.journal().add_call(source, due_at, offset == DURATION_MAX);
-                let mut payload = vec![7; len];
+                // The loop's first writes give their ids to the keys, which later writes then take in turn.
+                let key =
+                    activity.keys.and_then(|keys| ids.get(ids.len() % keys)).map_or(id, |it| *it);
+                self.journal().calls[id].overwrites =
+                    activity.keys.and_then(|keys| ids.len().checked_sub(keys)).map(|at| ids[at]);
+                ids.push(id);
+                let mut payload = vec![7; first_len.take().unwrap_or(len)];
                 payload[..size_of::<usize>()].copy_from_slice(&id.to_be_bytes());
                 if matches!(activity.kind, Kind::Requests | Kind::Queries) {
                     self.spawn(|it| it.ask(source, payload));
-                } else if self.send(source, payload).await {
+                } else if self.send(source, key, payload).await {
                     self.journal().calls[id].outcome = Outcome::Accepted;
                     self.journal().order.push(id);
                 } else if *lock(&self.is_leaving) {
@@ -216,11 +245,11 @@ impl Member {
         }
     }
 
-    /// Makes a one-way call, and returns whether the library has accepted it.
-    async fn send(self: &Arc<Self>, source: Source, payload: Vec<u8>) -> bool {
+    /// Makes a one-way call, and returns whether the library has accepted it. Only a write uses the key.
+    async fn send(self: &Arc<Self>, source: Source, key: usize, payload: Vec<u8>) -> bool {
         let (channel, id) = (channel_of(source.activity), id_of(&payload));
         if let Some(map) = self.maps.get(&source.activity) {
-            return map.set(&format!("{id:06}"), payload).is_ok();
+            return map.set(&format!("{key:06}"), payload).is_ok();
         }
         if let Some(group) = self.groups.get(&source.activity) {
             return group.send(payload).await.is_ok();

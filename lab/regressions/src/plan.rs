@@ -57,6 +57,8 @@ enum Shape {
     Steady,
     /// A few payloads that are about as large as possible.
     Large,
+    /// One payload that is about as large as possible, and then short ones. They show what the large one has left behind.
+    Mixed,
     Any,
 }
 
@@ -68,6 +70,10 @@ pub struct Activity {
     /// The only recipient of messages or requests. Without one, each sender has a loop for each other founder.
     pub recipient: Option<usize>,
     pub len: usize,
+    /// The length of each loop's first payload, if it differs from that of the others.
+    pub first_len: Option<usize>,
+    /// The number of keys that each writer overwrites in turn. Without it, each write has a key of its own.
+    pub keys: Option<usize>,
     pub begins_at: Duration,
     pub duration: Duration,
     /// Time between two bursts of one loop.
@@ -90,6 +96,8 @@ pub struct Stall {
 pub enum Incident {
     Pause(Stall),
     Outage(Stall),
+    /// An outage that also ends the host's streams without a word to either end.
+    FirewallRestart(Stall),
     Join,
     /// A newcomer's firewall lets nothing in after the join, and the newcomer is killed after this time.
     BadJoin(Duration),
@@ -99,6 +107,7 @@ pub enum Incident {
     },
     /// The member leaves, and is killed if that takes over 10 s.
     Leave {
+        limit: Duration,
         restart_after: Option<Duration>,
     },
 }
@@ -117,6 +126,8 @@ pub struct Plan {
     pub founders: usize,
     pub activities: Vec<Activity>,
     pub events: Vec<Event>,
+    /// The founder that enters an election by majority before the others, and so usually leads. Without one, there is no election.
+    pub first_candidate: Option<usize>,
 }
 
 /// Draws on a logarithmic scale, so that each order of magnitude is equally likely.
@@ -147,6 +158,11 @@ fn draw_stall(rng: &mut Rng) -> Stall {
         count,
         gap: draw_time(rng, 2_000.0, 10_000.0),
     }
+}
+
+/// Draws either the usual time limit, or one that ends before the kill.
+fn draw_leave_limit(rng: &mut Rng) -> Duration {
+    if rng.bool() { Duration::from_secs(25) } else { draw_time(rng, 500.0, 9_000.0) }
 }
 
 fn draw_kinds(rng: &mut Rng) -> Vec<Kind> {
@@ -184,20 +200,23 @@ impl Plan {
     pub fn draw(seed: u64) -> Self {
         let rng = &mut Rng::with_seed(seed);
         let kinds = draw_kinds(rng);
-        // Each group takes nine bytes of a member's tags.
+        let has_election = rng.u8(..3) == 0;
+        // Each group and each election takes nine bytes of a member's tags.
         let groups = kinds.iter().filter(|it| matches!(it, Kind::FifoGroup | Kind::TotalGroup));
-        let tag_len_max = 500 - 9 * groups.count();
+        let tag_len_max = 500 - 9 * (groups.count() + usize::from(has_election));
         let hosts = draw_hosts(rng, tag_len_max);
         let mut plan = Self {
             founders: hosts.len() - usize::from(rng.u8(..6) == 0),
             hosts,
             activities: Vec::new(),
             events: Vec::new(),
+            first_candidate: None,
         };
         // Activities and events disturb each other most at the same member, so one member attracts many of them.
         let focus = rng.usize(..plan.founders);
         // In half of the plans, all members do the same, as in a replicated service.
         let sender = rng.bool().then_some(focus);
+        plan.first_candidate = has_election.then_some(focus);
         let mut shapes = [Shape::Steady, Shape::Large, Shape::Any];
         rng.shuffle(&mut shapes[1..]);
         for (kind, shape) in kinds.into_iter().zip(shapes) {
@@ -205,6 +224,11 @@ impl Plan {
         }
         if plan.activities.len() < 3 && rng.bool() {
             plan.activities.push(plan.draw_long_polls(rng));
+        }
+        if rng.u8(..3) > 0 {
+            // These kinds take the largest payloads, and their short calls cost little.
+            let kind = if rng.u8(..3) > 0 { Kind::Broadcasts } else { Kind::Messages };
+            plan.activities.push(plan.draw_activity(rng, kind, Shape::Mixed, sender));
         }
         plan.draw_events(rng, focus, tag_len_max);
         plan
@@ -218,6 +242,8 @@ impl Plan {
             senders: (0..self.founders).collect(),
             recipient: None,
             len: size_of::<usize>(),
+            first_len: None,
+            keys: None,
             begins_at: CLIMAX - draw_time(rng, 1_000.0, 5_000.0),
             duration: DURATION_MAX,
             interval: handler,
@@ -252,7 +278,7 @@ impl Plan {
         let kbit = self.hosts.iter().map(|host| host.kbit).min().unwrap_or_default();
         let sharers = if is_direct || is_request { receivers } else { 1 }.max(senders.len());
         // Half of the activities outlast a kill after 10 s. The others are short, and can therefore be intense.
-        let duration = if rng.bool() {
+        let duration = if shape != Shape::Mixed && rng.bool() {
             draw_time(rng, 20_000.0, DURATION_MAX.as_millis() as f64)
         } else {
             draw_time(rng, 1_000.0, 10_000.0)
@@ -270,24 +296,29 @@ impl Plan {
         let len = match shape {
             Shape::Steady if rng.u8(..5) == 0 => draw_scaled(rng, 1_000.0, 20_000.0),
             Shape::Steady => draw_scaled(rng, 200.0, 1_000.0),
-            Shape::Large => draw_scaled(rng, len_max / 3.0, len_max),
+            Shape::Large | Shape::Mixed => draw_scaled(rng, len_max / 3.0, len_max),
             Shape::Any => draw_scaled(rng, 8.0, len_max),
         };
-        // Calls that are far apart share no datagrams, which makes each one costly.
-        let deliveries_max = deliveries_max / if seconds > 10.0 { 3.0 } else { 1.0 };
+        // Calls that are far apart share no datagrams, which makes each one costly. But some writers must be so steady that they always
+        // have a call in flight.
+        let is_thinned = seconds > 10.0 && (shape != Shape::Steady || rng.bool());
+        let deliveries_max = deliveries_max / if is_thinned { 3.0 } else { 1.0 };
         let count_max = (bytes / (len + 100.0)).min(deliveries_max / copies).max(1.0);
         let count = if shape == Shape::Any { draw_scaled(rng, 1.0, count_max) } else { count_max };
         let burst = if rng.u8(..4) == 0 { draw_scaled(rng, 1.0, count).floor() } else { 1.0 };
         let interval = Duration::from_micros((1e6 * seconds * burst / count) as u64);
         // One burst is still under way when the first event happens.
         let transfer = duration.mul_f64(load * len * burst / fitting_bytes).min(duration);
-        let earlier_bursts = (0.3 * count / burst) as u32;
+        let earlier_bursts = if shape == Shape::Mixed { 0 } else { (0.3 * count / burst) as u32 };
         let lead = interval * earlier_bursts + transfer.mul_f64(0.2 + 0.6 * rng.f64());
-        Activity {
+        let activity = Activity {
             kind,
             senders,
             recipient,
             len: len as usize,
+            first_len: None,
+            keys: (kind == Kind::Writes && rng.bool())
+                .then(|| draw_scaled(rng, 1.0, 100.0) as usize),
             begins_at: CLIMAX.saturating_sub(lead),
             duration,
             interval,
@@ -296,11 +327,24 @@ impl Plan {
             is_bulk: matches!(kind, Kind::Broadcasts | Kind::Messages)
                 && rng.u8(..4) == 0
                 && HAS_BULK_AND_QUERIES,
+        };
+        if shape != Shape::Mixed {
+            return activity;
+        }
+        Activity {
+            len: draw_scaled(rng, 8.0, 1_000.0) as usize,
+            first_len: Some(activity.len),
+            duration: DURATION_MAX,
+            interval: draw_time(rng, 200.0, 2_000.0),
+            burst: 1,
+            ..activity
         }
     }
 
     fn draw_events(&mut self, rng: &mut Rng, mut focus: usize, tag_len_max: usize) {
         let mut at = CLIMAX;
+        // A firewall's restart differs from an outage only for streams.
+        let has_streams = self.activities.iter().any(|it| it.kind == Kind::Messages);
         if self.founders < self.hosts.len() {
             focus = self.founders;
             let bad_join = Incident::BadJoin(draw_time(rng, 1_000.0, 10_000.0));
@@ -313,12 +357,13 @@ impl Plan {
             }
             let host = if rng.u8(..3) > 0 { focus } else { rng.usize(..self.hosts.len()) };
             let restart_after = rng.bool().then(|| draw_time(rng, 100.0, 20_000.0));
-            let incident = match rng.u8(..12) {
+            let incident = match rng.u8(..if has_streams { 16 } else { 12 }) {
                 0..2 => Incident::Pause(draw_stall(rng)),
                 2..4 => Incident::Outage(draw_stall(rng)),
                 4..6 => Incident::Tags(draw_tag_len(rng, tag_len_max)),
                 6 => Incident::Crash { restart_after },
-                _ => Incident::Leave { restart_after },
+                7..12 => Incident::Leave { limit: draw_leave_limit(rng), restart_after },
+                _ => Incident::FirewallRestart(draw_stall(rng)),
             };
             // Whether a stopped member is back by then would depend on the build.
             if !self.stops(host) {
@@ -345,10 +390,13 @@ impl Plan {
 
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { hosts, founders, activities, events } = self;
+        let Self { hosts, founders, activities, events, first_candidate } = self;
         writeln!(f, "{founders} of these hosts run from the beginning.")?;
         hosts.iter().enumerate().try_for_each(|(index, host)| writeln!(f, "m{index} {host:?}"))?;
         activities.iter().enumerate().try_for_each(|(index, it)| writeln!(f, "#{index} {it:?}"))?;
+        first_candidate
+            .iter()
+            .try_for_each(|host| writeln!(f, "m{host} enters an election first."))?;
         events.iter().try_for_each(|event| writeln!(f, "{event:?}"))
     }
 }

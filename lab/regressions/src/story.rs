@@ -16,6 +16,8 @@ use crate::plan::{Event, Incident, Kind, Plan};
 
 /// Time after which `docker stop` kills a process.
 const KILL_AFTER: Duration = Duration::from_secs(10);
+/// Time that counts for a handover after which nobody leads.
+const HANDOVER_MAX: Duration = Duration::from_secs(30);
 /// Length of a run. It leaves 40 s after the latest possible call for answers, late deliveries and reports.
 const RUN_TIME: Duration = Duration::from_secs(87);
 /// Time for which a sole founder runs before the plan begins. By then it has stopped waiting for its seeds.
@@ -127,7 +129,10 @@ impl Story {
                     sleep(stall.gap).await;
                 }
             }
-            Incident::Outage(stall) => {
+            Incident::Outage(stall) | Incident::FirewallRestart(stall) => {
+                if matches!(incident, Incident::FirewallRestart(_)) {
+                    sim.forget_streams(&name);
+                }
                 for _ in 0..stall.count {
                     lock(&self.cut_off).push(host);
                     sim.partition(&[&name]);
@@ -137,9 +142,12 @@ impl Story {
                     sleep(stall.gap).await;
                 }
             }
-            Incident::Crash { restart_after } | Incident::Leave { restart_after } => {
-                if matches!(incident, Incident::Leave { .. }) {
-                    self.leave(host).await;
+            Incident::Crash { restart_after } | Incident::Leave { restart_after, .. } => {
+                if let Incident::Leave { limit, .. } = incident {
+                    if self.member(host).leads() {
+                        tokio::spawn(Arc::clone(&self).time_handover(host));
+                    }
+                    self.leave(host, limit).await;
                 }
                 sim.crash(&name).await;
                 if let Some(pause) = restart_after {
@@ -150,14 +158,28 @@ impl Story {
         }
     }
 
-    async fn leave(&self, host: usize) {
+    async fn leave(&self, host: usize, limit: Duration) {
         let (member, begun) = (self.member(host), Instant::now());
         *lock(&member.is_leaving) = true;
-        let leave = async move { member.cluster.leave_within(Duration::from_secs(25)).await };
+        let leave = async move { member.cluster.leave_within(limit).await };
         let outcome = timeout(KILL_AFTER, self.stage.sim.spawn(&host_name(host), leave)).await;
         let mut journal = lock(&self.stage.journal);
         journal.add("Leaves: duration (ms)", begun.elapsed().as_millis() as u64);
         journal
             .add("Leaves: failed or killed (count)", (!matches!(outcome, Ok(Ok(Ok(()))))).into());
+        if let Ok(Ok(Err(report))) = outcome {
+            journal.add("Leaves: broadcasts reported as lost (count)", report.broadcasts);
+        }
+    }
+
+    /// Records the time from now until a member on another host leads.
+    async fn time_handover(self: Arc<Self>, host: usize) {
+        let begun = Instant::now();
+        let has_successor = || lock(&self.members).iter().any(|(at, it)| *at != host && it.leads());
+        while !has_successor() && begun.elapsed() < HANDOVER_MAX {
+            sleep((begun.elapsed() / 50).max(Duration::from_millis(1))).await;
+        }
+        lock(&self.stage.journal)
+            .add("Elections: handover (ms)", begun.elapsed().as_millis() as u64);
     }
 }
