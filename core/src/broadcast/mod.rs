@@ -57,6 +57,7 @@ use crate::traffic::TrafficClass;
 pub(crate) use drain::DrainStatus;
 pub(crate) use gossip::NewRumor;
 use overlay::Overlay;
+pub(crate) use relay::PieceSource;
 use relay::RelayRoute;
 use replays::Replays;
 use rumor::RumorId;

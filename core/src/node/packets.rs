@@ -3,6 +3,7 @@
 use core::net::SocketAddr;
 
 use super::Node;
+use crate::broadcast::PieceSource;
 use crate::broadcast::rumor::Arrival;
 use crate::event::Delivery;
 use crate::log::trace;
@@ -171,7 +172,7 @@ impl Node {
             Ok(UserMessage::TableDigest(digest)) => answers.digest = Some(digest),
             Ok(UserMessage::Piece(piece)) => {
                 self.broadcast.count_piece(&mut self.cx);
-                self.on_piece(speaker, &piece);
+                self.on_piece(PieceSource { from: speaker, train: None }, &piece);
             }
             Ok(UserMessage::Segment(segment)) => {
                 self.broadcast.count_piece(&mut self.cx);

@@ -9,8 +9,8 @@ use core::net::SocketAddr;
 use bytes::Bytes;
 
 use super::Node;
-use crate::broadcast::NewRumor;
 use crate::broadcast::rumor::{Arrival, RumorId};
+use crate::broadcast::{NewRumor, PieceSource};
 use crate::errors::{BroadcastError, SendError};
 use crate::event::{Delivery, EventKind, Sender};
 use crate::identity::{Channel, NodeName};
@@ -54,13 +54,13 @@ impl Node {
     }
 
     /// Handles a piece of a rumour on the relay route.
-    pub(super) fn on_piece(&mut self, from: SocketAddr, piece: &Piece<'_>) {
+    pub(super) fn on_piece(&mut self, source: PieceSource<'_>, piece: &Piece<'_>) {
         let Self { cx, membership, streams, broadcast, .. } = self;
         if piece.count > 1 {
-            for new in broadcast.receive_bundle(cx, membership, streams, from, piece) {
+            for new in broadcast.receive_bundle(cx, membership, streams, source, piece) {
                 self.on_new_rumor(new);
             }
-        } else if let Some(new) = broadcast.receive_piece(cx, membership, streams, from, piece) {
+        } else if let Some(new) = broadcast.receive_piece(cx, membership, streams, source, piece) {
             self.on_new_rumor(new);
         }
     }
@@ -68,8 +68,10 @@ impl Node {
     /// Handles a part of a piece that is longer than a datagram.
     pub(super) fn on_segment(&mut self, from: SocketAddr, segment: &Segment<'_>) {
         let Some(train) = self.broadcast.receive_segment(&self.cx, from, segment) else { return };
+        let train = Bytes::from(train);
+        let source = PieceSource { from, train: Some(&train) };
         match UserMessage::decode(&train) {
-            Ok(UserMessage::Piece(piece)) => self.on_piece(from, &piece),
+            Ok(UserMessage::Piece(piece)) => self.on_piece(source, &piece),
             _ => self.cx.stats.envelopes_refused += 1,
         }
     }

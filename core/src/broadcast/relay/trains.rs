@@ -11,6 +11,8 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use bytes::Bytes;
+
 use crate::time::Instant;
 use crate::wire::bundle::{Segment, TrainHeader};
 use crate::wire::relay::Piece;
@@ -20,6 +22,24 @@ const INCOMPLETE_MAX: usize = 128;
 
 /// Time after which an incomplete train is forgotten. Its segments have left within a few milliseconds.
 const INCOMPLETE_FOR: Duration = Duration::from_secs(1);
+
+/// The sender of a received piece, and the buffer in which the piece lies.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PieceSource<'a> {
+    pub(crate) from: SocketAddr,
+    /// The train that consists of the piece. Without one, the piece lies in the runtime's buffer.
+    pub(crate) train: Option<&'a Bytes>,
+}
+
+impl PieceSource<'_> {
+    /// Returns the payload of the piece in a form that this node can keep.
+    ///
+    /// A train holds only the piece's header beside that payload, so sharing the train keeps no other bytes alive.
+    pub(in crate::broadcast) fn keep_payload(self, piece: &Piece<'_>) -> Bytes {
+        let payload = piece.data.payload;
+        self.train.map_or_else(|| Bytes::copy_from_slice(payload), |train| train.slice_ref(payload))
+    }
+}
 
 /// The train whose segments this node is sending.
 #[derive(Debug, Default)]
@@ -79,12 +99,19 @@ impl IncomingTrains {
             if self.0.len() == INCOMPLETE_MAX {
                 self.0.pop_front();
             }
-            let bytes = alloc::vec![0; header.len.into()];
+            let bytes = Vec::with_capacity(header.len.into());
             self.0.push_back(IncompleteTrain { from, header, began_at: now, bytes, arrived: 0 });
             self.0.len() - 1
         });
         let train = &mut self.0[index];
-        train.bytes[header.range_of(segment.index)].copy_from_slice(segment.bytes);
+        let range = header.range_of(segment.index);
+        if let Some(gap) = train.bytes.get_mut(range.clone()) {
+            gap.copy_from_slice(segment.bytes);
+        } else {
+            // Segments usually arrive in order, and then no byte needs to be zeroed first.
+            train.bytes.resize(range.start, 0);
+            train.bytes.extend_from_slice(segment.bytes);
+        }
         train.arrived |= 1 << segment.index;
         if train.arrived.count_ones() < header.segments.into() {
             return None;

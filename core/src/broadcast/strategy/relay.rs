@@ -26,7 +26,7 @@ use core::net::SocketAddr;
 use crate::broadcast::Broadcast;
 use crate::broadcast::gossip::{NewRumor, Route};
 use crate::broadcast::overlay::ArrivalPath;
-use crate::broadcast::relay::{Bundle, OtherMembers};
+use crate::broadcast::relay::{Bundle, OtherMembers, PieceSource};
 use crate::broadcast::rumor::{Arrival, Rumor};
 use crate::context::Context;
 use crate::identity::Channel;
@@ -89,22 +89,31 @@ impl Broadcast {
         cx: &mut Context,
         membership: &Membership,
         streams: &mut Streams,
-        from: SocketAddr,
+        source: PieceSource<'_>,
         piece: &Piece<'_>,
     ) -> Vec<NewRumor> {
         self.reconcile_if_stale(cx, membership, streams);
         let (table, now, mut has_bare) = (membership.table(), cx.now, false);
         let known_origin = |name: &[u8]| table.find(name).and_then(|id| table.name_of(id));
+        let from = source.from;
         let first = Arrival::numbered(&piece.data, None, from);
-        let head = first.to_rumor(now, known_origin);
+        let head = Arrival { payload: &[], ..first }.to_rumor(now, known_origin);
         let Some((route, head)) = self.relay.as_mut().zip(head) else { return Vec::new() };
-        let bundle = Bundle { head: Arc::new(head), count: piece.count };
-        let are_new =
-            route.on_bundle(cx, table, from, piece, |key, BundleEntry { channel, payload, .. }| {
+        let bundle = Bundle {
+            head: Arc::new(Rumor { payload: source.keep_payload(piece), ..head }),
+            count: piece.count,
+        };
+        let are_new = route.on_bundle(
+            cx,
+            table,
+            source,
+            piece,
+            |key, BundleEntry { channel, payload, .. }| {
                 has_bare |= channel == Channel::BARE;
                 self.overlay.missing.remove(key.short());
                 self.rumors.observe_in_either_form(now, &Arrival { key, channel, payload, ..first })
-            });
+            },
+        );
         // Replays are recorded singly, and so are the broadcasts that members outside the route may need.
         if !are_new.contains(&false)
             && !has_bare
@@ -142,15 +151,15 @@ impl Broadcast {
         cx: &mut Context,
         membership: &Membership,
         streams: &mut Streams,
-        from: SocketAddr,
+        source: PieceSource<'_>,
         piece: &Piece<'_>,
     ) -> Option<NewRumor> {
         self.reconcile_if_stale(cx, membership, streams);
         let route = self.relay.as_mut()?;
-        let arrival = Arrival::numbered(&piece.data, None, from);
+        let arrival = Arrival::numbered(&piece.data, None, source.from);
         let is_known = self.rumors.has_seen(arrival.key);
         let payload =
-            route.on_piece(cx, membership.table(), from, piece, (arrival.key, is_known))?;
+            route.on_piece(cx, membership.table(), source, piece, (arrival.key, is_known))?;
         let is_first =
             self.rumors.observe_in_either_form(cx.now, &Arrival { payload: &payload, ..arrival });
         let empty = Arrival { payload: &[], ..arrival };
@@ -167,7 +176,7 @@ impl Broadcast {
             self.rumors.cache_payload(cx.now, &rumor);
         }
         self.overlay.missing.remove(rumor.key.short());
-        Some(NewRumor { rumor, from, route: Route::Relays(piece.position) })
+        Some(NewRumor { rumor, from: source.from, route: Route::Relays(piece.position) })
     }
 
     /// Handles a message of the relay route that carries no payload.
