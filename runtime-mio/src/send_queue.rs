@@ -9,7 +9,6 @@
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use rumormill::Instant;
 use socket2::SockRef;
@@ -23,8 +22,8 @@ const RUN_DATAGRAMS_MAX: usize = 64;
 const RUN_BYTES_MAX: usize = 65_000;
 /// Number of runs at which the queue is full.
 const RUNS_MAX: usize = 16;
-/// Time after the last run at which the buffers of runs are freed.
-const SPARE_FOR: Duration = Duration::from_secs(1);
+/// Number of datagrams from which a run is sent as soon as it is complete.
+const LONG_RUN_MIN: usize = 8;
 
 /// Datagrams for one destination that can share a system call.
 #[derive(Debug)]
@@ -59,10 +58,6 @@ impl Run {
 #[derive(Debug, Default)]
 pub struct SendQueue {
     runs: VecDeque<Run>,
-    /// Empty buffers of runs that have been sent. An allocator returns such large blocks to the system, so a new buffer for
-    /// each run would cost page faults.
-    spare_buffers: Vec<Vec<u8>>,
-    last_run_at: Instant,
     guard: SendGuard,
     is_blocked: bool,
     /// Whether the system can send runs. We ask when the first run is due.
@@ -87,13 +82,8 @@ impl SendQueue {
         }
         match self.runs.iter_mut().rfind(|run| run.to == to) {
             Some(run) if run.can_append(datagram.len()) => {
-                if run.bytes.capacity() < RUN_BYTES_MAX {
-                    // Growing step by step would copy a long run several times.
-                    let spare = self.spare_buffers.pop();
-                    let mut bytes = spare.unwrap_or_else(|| Vec::with_capacity(RUN_BYTES_MAX));
-                    bytes.extend_from_slice(&run.bytes);
-                    run.bytes = bytes;
-                }
+                // Growing step by step would copy a long run several times.
+                run.bytes.reserve_exact(RUN_BYTES_MAX - run.bytes.len());
                 run.bytes.extend_from_slice(datagram);
             }
             _ => self.runs.push_back(Run::new(to, datagram)),
@@ -109,7 +99,10 @@ impl SendQueue {
     /// Returns whether the caller should flush before it pushes another datagram.
     #[must_use]
     pub fn is_full(&self) -> bool {
-        self.runs.len() >= RUNS_MAX
+        // A long run that is complete gains nothing by waiting, and the next run can then reuse its memory. If many such buffers
+        // were freed at once, the allocator would return them to the system, and each new run would cost page faults.
+        let is_complete = |run: &Run| run.datagrams() >= LONG_RUN_MIN && !run.can_append(1);
+        self.runs.len() >= RUNS_MAX || self.runs.back().is_some_and(is_complete)
     }
 
     /// Returns whether the last flush has found the socket buffer full.
@@ -135,11 +128,8 @@ impl SendQueue {
         mut count: impl FnMut(SendOutcome),
     ) {
         self.is_blocked = false;
-        if self.last_run_at + SPARE_FOR <= now {
-            self.spare_buffers.clear();
-        }
         while !self.is_blocked
-            && let Some(mut run) = self.runs.pop_front()
+            && let Some(run) = self.runs.pop_front()
         {
             if run.datagrams() == 1 {
                 let outcome = self.guard.send_through(socket, now, run.to, &run.bytes);
@@ -153,9 +143,6 @@ impl SendQueue {
                 && self.guard.try_send_run(socket, run.to, &run.bytes, run.segment_len)
             {
                 (0..run.datagrams()).for_each(|_| count(SendOutcome::Sent));
-                run.bytes.clear();
-                self.spare_buffers.push(run.bytes);
-                self.last_run_at = now;
             } else {
                 // Linux refuses a run whose datagrams exceed the path's MTU, although it fragments single datagrams.
                 // Some interfaces refuse all runs. Both depend on the route, so we remember nothing of the failure.
@@ -230,14 +217,17 @@ mod tests {
     }
 
     #[test]
-    fn runs_reuse_their_buffers_until_the_queue_has_sent_no_run_for_a_second() {
-        let (queue, socket) = (&mut SendQueue::default(), &RecordingSocket::default());
-        for _ in 0..3 {
-            assert_eq!(send(queue, socket, &[(1, 9), (2, 8), (1, 9), (2, 8)]), [(1, 18), (2, 16)]);
-            assert_eq!(queue.spare_buffers.len(), 2);
+    fn a_long_run_asks_for_a_flush_once_no_datagram_can_join_it() {
+        for (equal, last_len, is_full) in
+            [(7, 9, true), (7, 10, false), (6, 9, false), (63, 10, true)]
+        {
+            let mut queue = SendQueue::default();
+            for len in std::iter::repeat_n(10, equal).chain([last_len]) {
+                assert!(!queue.is_full());
+                queue.push(([127, 0, 0, 1], 1).into(), &vec![0; len], false);
+            }
+            assert_eq!(queue.is_full(), is_full, "{equal} datagrams, and one of {last_len} bytes");
         }
-        queue.flush_through(socket, Instant::ZERO + Duration::from_secs(1), |_| ());
-        assert!(queue.spare_buffers.is_empty());
     }
 
     #[test]
