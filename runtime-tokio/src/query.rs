@@ -53,11 +53,12 @@ impl Query {
     /// Sets the maximum number of requests in flight. 0 counts as 1.
     ///
     /// By default, a query has 32 places, and a request gives up its place after 500 ms while it keeps waiting for its answer.
-    /// Each 4 KiB of payload add another 500 ms.
+    /// Each 4 KiB of payload add another 500 ms. Large answers then share the caller's link, so that fewer of them are complete by
+    /// the timeout. Call `concurrency(32)` for such a query.
     ///
-    /// With this call the limit is strict, which suits large answers, and handlers that must not all work at once. However,
-    /// a silent member then keeps its place until it is declared dead or
-    /// the query times out. If such members fill all places, the remaining ones are [not asked](RequestError::NotAsked).
+    /// With this call the limit is strict, which also suits handlers that must not all work at once. However, a silent member then
+    /// keeps its place until it is declared dead or the query times out. If such members fill all places, the remaining ones are
+    /// [not asked](RequestError::NotAsked).
     pub fn concurrency(mut self, limit: usize) -> Self {
         self.concurrency = Some(limit.clamp(1, Semaphore::MAX_PERMITS));
         self

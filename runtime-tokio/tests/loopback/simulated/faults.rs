@@ -70,6 +70,18 @@ fn a_cut_drops_datagrams_in_one_direction_and_stalls_streams() {
 }
 
 #[test]
+fn a_forgotten_stream_stays_silent_but_a_new_one_works() {
+    simulate(0..2, async |sim| {
+        let [ada, bob] = start_joined(&sim, ["ada", "bob"]).await;
+        let send = async || ada.send(&bob.name(), Channel(1), b"hi").await.unwrap().await;
+        send().await?;
+        sim.forget_streams("bob");
+        assert_eq!(send().await, Err(rumormill::MessageFailure::TimedOut));
+        Ok(send().await?)
+    });
+}
+
+#[test]
 fn a_request_ends_soon_after_a_partition_of_any_length() {
     simulate(0..30, async |sim| {
         let [ada, bob, _eve] = start_joined(&sim, HOSTS).await;

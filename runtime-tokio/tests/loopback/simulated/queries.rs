@@ -96,3 +96,33 @@ fn dead_members_fill_all_places_only_under_an_explicit_limit() {
         Ok(())
     });
 }
+
+/// Asks 64 members for 200 kB each, with time for about 50 answers, and expects at least 30 of them.
+fn collect_large_answers(limit: fn(Query) -> Query) {
+    simulate([0], async |sim| {
+        let members: [_; 64] = start_many(&sim).await;
+        sim.set_bandwidth("m00", 20_000_000);
+        for member in &members {
+            let mut requests = member.serve(CHANNEL)?;
+            tokio::spawn(async move { requests.next().await.unwrap().reply(vec![7; 200_000]) });
+        }
+        let mut answers = members[0].query(limit(Query::new(CHANNEL, b"", 4 * SECOND)));
+        let mut count = 0;
+        while let Some((_, answer)) = answers.next().await {
+            count += usize::from(answer.is_ok());
+        }
+        assert!(count >= 30, "only {count} answers are complete");
+        Ok(())
+    });
+}
+
+#[test]
+fn a_strict_limit_collects_large_answers() {
+    collect_large_answers(|query| query.concurrency(32));
+}
+
+#[test]
+#[ignore = "a trade: by default, silent members must not keep the others from being asked"]
+fn a_default_query_collects_large_answers() {
+    collect_large_answers(|query| query);
+}
