@@ -63,6 +63,8 @@ pub(super) struct Consensus {
     departures: Departures,
     /// True while this leader appends no parcels, so that a successor can catch up with its log.
     is_handing_over: bool,
+    /// The time by which the successor should have its lease, if this member has handed over.
+    successor_due_at: Option<Instant>,
     messages: VecDeque<(Peer, Bytes)>,
 }
 
@@ -82,6 +84,7 @@ impl Consensus {
             is_behind: false,
             departures: Departures::default(),
             is_handing_over: false,
+            successor_due_at: None,
             messages: VecDeque::new(),
         }
     }
@@ -110,7 +113,9 @@ impl Consensus {
     }
 
     pub(super) fn serves(&self, now: Instant) -> bool {
-        let is_led = self.following.lease_until.is_some_and(|until| now < until);
+        // A member's own handover is no loss of the majority, unless the successor is late.
+        let led_until = self.following.lease_until.max(self.successor_due_at);
+        let is_led = led_until.is_some_and(|until| now < until);
         self.log.is_founded() && !self.is_behind && (self.has_lease(now) || is_led)
     }
 

@@ -91,8 +91,7 @@ impl Consensus {
         self.messages.extend(others().map(|peer| (peer.clone(), message.bytes())));
         self.votes.resign(now);
         self.update_role(now);
-        // A handover is no loss of the majority, so this member waits for the successor as long as its followers do.
-        self.following.lease_until = Some(now + PROMISE);
+        self.successor_due_at = Some(now + PROMISE);
     }
 
     pub(crate) fn on_hand_over(&mut self, now: Instant, from: &Peer, epoch: u64, successor: &Peer) {
