@@ -128,8 +128,12 @@ fn a_steady_writer_follows_its_broadcasts_again_some_seconds_after_a_large_one()
             ada.call(|node, _| node.set_traffic_class(WRITES, TrafficClass::Writes));
             let send_steadily = async |rounds| {
                 for mark in 0..rounds {
-                    ada.broadcast(SMALL, &vec![mark; steady_len]).await.unwrap();
-                    ada.broadcast(WRITES, &[mark + 1]).await.unwrap();
+                    // These calls do not wait for the backlog, so that some writes pass the large broadcast.
+                    for (channel, payload) in
+                        [(SMALL, vec![mark; steady_len]), (WRITES, vec![mark + 1])]
+                    {
+                        ada.call(|node, now| node.broadcast(now, channel, &payload)).unwrap();
+                    }
                     sleep(50 * MOMENT).await;
                 }
             };
