@@ -113,6 +113,29 @@ def rank_score(old: list[int], new: list[int]) -> float:
     return excess / math.sqrt(variance) if excess else 0.0
 
 
+@dataclass(frozen=True)
+class Price:
+    """A line of accepted.toml."""
+
+    name: str
+    figure: str
+    plan: str
+    # The largest increase that the line excuses, in the figure's unit.
+    ceiling: float
+
+    def matches(self, figure: str, description: str) -> bool:
+        return bool(re.search(self.figure, figure) and re.search(self.plan, description, re.DOTALL))
+
+
+def read_prices() -> list[Price]:
+    lines = tomllib.loads((HERE / "accepted.toml").read_text())
+    for name, line in lines.items():
+        if not isinstance(line, dict) or set(line) != {"figure", "plan", "ceiling"}:
+            print(f'Give "{name}" in accepted.toml a figure, a plan and a ceiling, and nothing else.', file=sys.stderr)
+            sys.exit(2)
+    return [Price(name, **line) for name, line in lines.items()]
+
+
 @dataclass
 class Difference:
     """One figure of one plan in both builds."""
@@ -121,39 +144,19 @@ class Difference:
     figure: str
     old: float
     new: float
-    # The name of the accepted price that covers this figure, if any.
-    price: str
+    # The first line of accepted.toml that names this figure and plan.
+    price: Price | None
+
+    def is_accepted(self) -> bool:
+        return self.price is not None and self.new - self.old <= self.price.ceiling
 
     def ratio(self) -> float:
         margin = tolerance_of(self.figure)[1]
         return (self.new + margin) / (self.old + margin)
 
 
-@dataclass
-class Price:
-    """A line of accepted.toml."""
-
-    figure: str
-    plan: str
-    # The largest increase that the line excuses, in the figure's unit.
-    ceiling: float
-
-    def covers(self, figure: str, description: str, increase: float) -> bool:
-        is_named = re.search(self.figure, figure) and re.search(self.plan, description, re.DOTALL)
-        return bool(is_named) and increase <= self.ceiling
-
-
-def read_prices() -> dict[str, Price]:
-    lines = tomllib.loads((HERE / "accepted.toml").read_text())
-    for name, line in lines.items():
-        if not isinstance(line, dict) or set(line) != {"figure", "plan", "ceiling"}:
-            print(f'Give "{name}" in accepted.toml a figure, a plan and a ceiling, and nothing else.', file=sys.stderr)
-            sys.exit(2)
-    return {name: Price(**line) for name, line in lines.items()}
-
-
 class Comparison:
-    def __init__(self, old: Path, new: Path, prices: dict[str, Price]) -> None:
+    def __init__(self, old: Path, new: Path, prices: list[Price]) -> None:
         self.old, self.new, self.prices = old, new, prices
         # The plans in which the new build has panicked or hung. One such run is enough for an alarm.
         self.broken: set[int] = set()
@@ -164,8 +167,8 @@ class Comparison:
         return call(self.new, str(plan)).decode()
 
     def find_difference(self, plan: int, description: str, figure: str, old: float, new: float) -> Difference:
-        names = (name for name, price in self.prices.items() if price.covers(figure, description, new - old))
-        return Difference(plan, figure, old, new, next(names, ""))
+        price = next((it for it in self.prices if it.matches(figure, description)), None)
+        return Difference(plan, figure, old, new, price)
 
     def run_both(self, plan: int, repetition: int) -> tuple[Figures, Figures]:
         old, new = (measure(program, plan, 100 * plan + repetition) for program in (self.old, self.new))
@@ -189,7 +192,7 @@ class Comparison:
             if score >= CERTAIN:
                 # The first run may have exceeded a ceiling by chance, so the means decide.
                 difference = self.find_difference(plan, self.describe(plan), figure, before, after)
-                return None if difference.price else difference
+                return None if difference.is_accepted() else difference
         return None
 
     def compare(self, plan: int) -> list[Difference]:
@@ -199,7 +202,7 @@ class Comparison:
 
     def find_examples(self, cases: list[Difference]) -> list[Difference]:
         """Runs the suspicious cases again, the worst first, and returns some that stay worse."""
-        suspects = [it for it in cases if is_worse(it.figure, it.old, it.new) and not it.price]
+        suspects = [it for it in cases if is_worse(it.figure, it.old, it.new) and not it.is_accepted()]
         verdicts = (self.confirm(it.plan, it.figure) for it in sorted(suspects, key=Difference.ratio, reverse=True))
         return list(itertools.islice(filter(None, verdicts), EXAMPLES))
 
@@ -208,16 +211,18 @@ def report_shifts(kinds: dict[tuple[str, str], list[Difference]]) -> int:
     """Prints how each kind of figure has moved over all plans, and returns the number of kinds that got worse."""
     print(f"\n{'First runs of all plans':50}{'cases':>6}{'better':>7}{'worse':>7}{'ratio':>7}")
     alarms = 0
-    for (figure, price), cases in sorted(kinds.items()):
+    for (figure, _), cases in sorted(kinds.items()):
         if figure.endswith("(%)"):
             continue
         ratio = statistics.geometric_mean(it.ratio() for it in cases)
         # This is a sign test. The activities of one plan move together, so each plan has only one vote.
         votes = {it.plan: 1 if it.new > it.old else -1 for it in cases if it.new != it.old}
-        is_shift = ratio > SHIFT and sum(votes.values()) >= CERTAIN * math.sqrt(len(votes)) and not price
+        price = cases[0].price
+        is_accepted = price is not None and statistics.mean(it.new - it.old for it in cases) <= price.ceiling
+        is_shift = ratio > SHIFT and sum(votes.values()) >= CERTAIN * math.sqrt(len(votes)) and not is_accepted
         better = sum(is_worse(figure, it.new, it.old) for it in cases)
         worse = sum(is_worse(figure, it.old, it.new) for it in cases)
-        verdict = "  WORSE" if is_shift else price and f"  accepted: {price}"
+        verdict = "  WORSE" if is_shift else f"  accepted: {price.name}" if price and is_accepted else ""
         print(f"{figure:50}{len(cases):6}{better:7}{worse:7}{ratio:7.2f}{verdict}")
         alarms += is_shift
     return alarms
@@ -264,7 +269,7 @@ def main() -> int:
         plans = range(args.first_seed, args.first_seed + args.plans)
         for done, differences in enumerate(pool.map(comparison.compare, plans), start=1):
             for it in differences:
-                kinds[re.sub(r"#\d|(?<=overtaking) \w+", "", it.figure), it.price].append(it)
+                kinds[re.sub(r"#\d|(?<=overtaking) \w+", "", it.figure), it.price.name if it.price else ""].append(it)
                 families[re.sub(r".*overtaking.*|#\d|median|worst", "", it.figure)].append(it)
             if done % 100 == 0:
                 print(f"Compared {done} of {args.plans} plans.", file=sys.stderr)
