@@ -38,12 +38,16 @@ impl StoreSnapshot {
     ///
     /// Calls `on_progress` each time that the disk has taken a part of the copy.
     pub(crate) fn copy(self, on_progress: fn()) -> io::Result<File> {
-        let has_file = self.path.exists();
-        if has_file {
+        let beside = self.path.with_extension("redb.copying");
+        if self.path.exists() {
             storage::require_space_for_copy(&self.path)?;
+            return self.copy_through(&beside, on_progress);
         }
-        if has_file || self.path.parent().is_some_and(Path::is_dir) {
-            return self.copy_through(&self.path.with_extension("redb.copying"), on_progress);
+        // A container often has no temporary directory, so the place of a deleted store comes first.
+        if self.path.parent().is_some_and(Path::is_dir)
+            && let Ok(file) = self.copy_through(&beside, on_progress)
+        {
+            return Ok(file);
         }
         // The data directory has been deleted or renamed, and the node may lack the right to create it again. Other
         // users can write to the temporary directory, so they must not be able to guess the name.
@@ -51,7 +55,8 @@ impl StoreSnapshot {
             (std::env::temp_dir(), u128::from_be_bytes(rumormill_mio::entropy()?));
         let path = folder.join(format!("kv-demo-backup-{random:032x}"));
         self.copy_through(&path, on_progress).map_err(|error| {
-            let advice = "make the data directory again, so that the copy can go there";
+            let advice =
+                "make the data directory again for this user, so that the copy can go there";
             io::Error::new(error.kind(), format!("{}: {error}; {advice}", folder.display()))
         })
     }
