@@ -284,7 +284,7 @@ port=10001";
             (
                 "[N]\nbindAddr=::1\nbindPort=1\nmemberlistAddr=a b\nmemberlistPort=1",
                 "line 4: `memberlistAddr` has `a b:1`: \
-                 write host:port, such as db1:30000 or [::1]:30000",
+                 give only one address, or use commas instead of blanks where a list is allowed",
             ),
             (
                 "[N]\nbindAddr=::1\nbindPort=1\nneighbours=\"\"",
