@@ -7,15 +7,15 @@ use crate::membership::problems::Problem;
 
 /// Maximum clock skew against most other members, in milliseconds.
 const CLOCK_OFF_MAX_MS: u64 = 500;
-/// The words with which a node or a server says that its open files are gone. The fix follows after a colon.
-const DELETED: &str = "been deleted or replaced";
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Problem> {
     let mut found = Vec::new();
     let fix = "correct the file, and it counts within seconds";
     found.extend(evidence.file_errors.iter().map(|error| Problem::new(error, fix)));
     let fault = evidence.unready.as_deref().and_then(HostFault::named);
-    let deletion = evidence.unready.as_deref().filter(|why| why.contains(DELETED));
+    // Nodes and servers both use these words when their open files are gone. The fix follows after a colon.
+    let deletion =
+        evidence.unready.as_deref().filter(|why| why.contains("been deleted or replaced"));
     let fault = fault.or_else(|| deletion?.split_once(": "));
     found.extend(fault.map(|(what, fix)| Problem::new(what, fix)));
     if evidence.figure("access_file_failing") > 0 {

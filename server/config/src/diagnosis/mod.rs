@@ -91,8 +91,9 @@ fn wait_finding(evidence: &Evidence) -> Option<Problem> {
 
 /// Repeats the warning of a node that may be cut off. This is only a note, because the last survivor looks the same.
 fn isolation_note(evidence: &Evidence) -> Option<Problem> {
-    let warning = evidence.warnings.iter().find(|line| line.starts_with(ALONE_AFTER_LOSING))?;
-    warning.rsplit_once(": ").map(|(what, fix)| Problem::new(what, fix))
+    let rest = evidence.warnings.iter().find_map(|line| line.strip_prefix(ALONE_AFTER_LOSING))?;
+    let (lost, fix) = rest.rsplit_once(": ")?;
+    Some(Problem::new(format!("the node is alone after losing {lost}"), fix))
 }
 
 const fn is_nearly_full(bytes: u64, bytes_max: u64) -> bool {
