@@ -215,20 +215,9 @@ impl Disk {
     ) -> Result<(Self, Saved), DiskError> {
         let folder_error = |source| DiskError::Folder { path: folder.to_owned(), source };
         let path = folder.join(FILE);
-        let open_error = |error| match error {
-            StorageError::Folder(source) => folder_error(source),
-            StorageError::InUse => DiskError::InUse { path: path.clone() },
-            StorageError::Damaged(reason) => DiskError::Damaged { path: path.clone(), reason },
-        };
+        let open_error = |error| explain_error(folder, error);
         let watermark_path = folder.join(WATERMARK_FILE);
-        if fs::metadata(&path).is_ok_and(|it| it.len() == 0) && watermark_path.exists() {
-            // redb would treat an empty file as a new database.
-            return Err(open_error(StorageError::Damaged("it is empty".to_owned())));
-        }
-        let database = storage::open_with_cache(&path, CACHE_LEN).map_err(open_error)?;
-        if let Some(found) = unsupported_format(&database).map_err(open_error)? {
-            return Err(DiskError::Newer { path, found });
-        }
+        let database = open_database(folder)?;
         let deletion = DeletionWatch::open(&path).map_err(folder_error)?;
         let creation_time = creation_time(&path);
         let DatabaseContent {
@@ -392,6 +381,28 @@ fn shrink(mut database: Database, path: &Path, data_len: usize) -> Result<Databa
         return storage::reopen_with_cache(path, CACHE_LEN);
     }
     Ok(database)
+}
+
+fn explain_error(folder: &Path, error: StorageError) -> DiskError {
+    match error {
+        StorageError::Folder(source) => DiskError::Folder { path: folder.to_owned(), source },
+        StorageError::InUse => DiskError::InUse { path: folder.join(FILE) },
+        StorageError::Damaged(reason) => DiskError::Damaged { path: folder.join(FILE), reason },
+    }
+}
+
+/// Opens or creates the database in a data directory, and refuses one that has been emptied or has a newer format.
+fn open_database(folder: &Path) -> Result<Database, DiskError> {
+    let (path, open_error) = (folder.join(FILE), |error| explain_error(folder, error));
+    if fs::metadata(&path).is_ok_and(|it| it.len() == 0) && folder.join(WATERMARK_FILE).exists() {
+        // redb would treat an empty file as a new database.
+        return Err(open_error(StorageError::Damaged("it is empty".to_owned())));
+    }
+    let database = storage::open_with_cache(&path, CACHE_LEN).map_err(open_error)?;
+    match unsupported_format(&database).map_err(open_error)? {
+        Some(found) => Err(DiskError::Newer { path, found }),
+        None => Ok(database),
+    }
 }
 
 fn unsupported_format(database: &Database) -> Result<Option<String>, StorageError> {
