@@ -55,11 +55,12 @@ fn wait_no_orphans(dir: &Dir) {
 
 /// Starts a long experiment, and waits until nodes run on both hosts.
 fn running_experiment(dir: &Dir) -> Child {
-    let mut command = small(dir, &launcher(), &["--dim", "2", "--repeat", "100"]);
+    // The check of UDP before the first run has two processes on each host, so the run must have more.
+    let mut command = small(dir, &launcher(), &["--dim", "3", "--repeat", "100"]);
     let experiment = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     wait_for("nodes run on both hosts", || {
         let nodes = ["a", "b"].map(|host| processes(dir, "child", host).len());
-        (nodes == [2, 2]).then_some(())
+        (nodes == [4, 4]).then_some(())
     });
     experiment
 }
