@@ -168,6 +168,14 @@ pub struct Stats {
     /// Pieces that this node did not pass on, because the recipients were silent or too slow, or its memory was full.
     /// Another relay or repair takes over.
     pub pieces_abandoned: u64,
+    /// Pieces of this node's broadcasts that have left along its shortest-path tree, with
+    /// [`ExtraConfig::follow_paths`](crate::ExtraConfig::follow_paths).
+    pub pieces_on_paths: u64,
+    /// Pieces of this node's broadcasts that have fallen back to the ordinary relays, although `follow_paths` is set. The load
+    /// was high, the tree was not yet known or stale, or no region lies on the path to another.
+    pub pieces_off_paths: u64,
+    /// Times that this node sent a piece past a region that should have passed it on, because no member of that region was fit.
+    pub regions_bypassed: u64,
     /// Answers to Serf's queries, including copies and relayed answers.
     pub query_answers_sent: u64,
     /// Answers to Serf's queries that were not sent: no live member has the address, they were invalid, or the rate

@@ -78,6 +78,12 @@ pub enum ConfigError {
         /// The value of `join_retry_max`.
         max: Duration,
     },
+    /// `follow_paths` would do nothing, because another setting keeps broadcasts off the relay route.
+    #[error("follow_paths would do nothing, because {reason}; change one of the two settings")]
+    FollowPathsWithoutRelays {
+        /// The other setting, and its effect.
+        reason: &'static str,
+    },
 }
 
 fn humantime(duration: Duration) -> impl core::fmt::Display {

@@ -23,7 +23,11 @@ pub struct Params {
 impl Params {
     fn checked(config: Config, extra: ExtraConfig) -> Result<Self, ConfigError> {
         check(&config, &extra)?;
-        Ok(Self { config, extra })
+        let params = Self { config, extra };
+        match params.obstacle_to_relays().filter(|_| params.extra.follow_paths) {
+            Some(reason) => Err(ConfigError::FollowPathsWithoutRelays { reason }),
+            None => Ok(params),
+        }
     }
 
     /// **Can lose broadcasts**, because it returns the parameters of [`Config::lan`]. Prefer [`quick`](Self::quick).
@@ -120,7 +124,26 @@ impl Params {
     /// Returns whether this node sends broadcasts through relays instead of along trees. The node must be free to send
     /// to any member, not only to static neighbours, and needs gossip ticks.
     pub(crate) fn relays(&self) -> bool {
-        self.advertise && self.finds_links() && self.has_trees() && self.gossip_interval.is_some()
+        self.obstacle_to_relays().is_none()
+    }
+
+    /// Names the first setting that keeps this node from using [relays](Self::relays), if there is one.
+    fn obstacle_to_relays(&self) -> Option<&'static str> {
+        Some(if !self.has_overlay() {
+            "only mode `matching` uses relays"
+        } else if !self.finds_links() && !self.neighbors.is_empty() {
+            "configured neighbours already decide the paths"
+        } else if !self.finds_links() {
+            "relays need `find_links` and `coordinates`"
+        } else if !self.has_trees() {
+            "relays need `prune`"
+        } else if !self.advertise {
+            "relays need `advertise`"
+        } else if self.gossip_interval.is_none() {
+            "relays need a `gossip_interval`"
+        } else {
+            return None;
+        })
     }
 
     /// Returns whether rumours spread over the overlay of mode `matching`.

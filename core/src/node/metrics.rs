@@ -40,6 +40,7 @@ impl Node {
         }
         self.add_steady_view(&mut out);
         self.add_counters(&mut out);
+        self.add_path_counters(&mut out);
         self.add_relay_gauges(&mut out);
         self.add_left_behind(&mut out);
         self.add_route(&mut out);
@@ -48,6 +49,17 @@ impl Node {
         let help = "Lifeguard's health score. It rises from 0 when this member misses acks.";
         add(&mut out, "health_score", "gauge", help, health);
         out
+    }
+
+    fn add_path_counters(&self, out: &mut String) {
+        let stats = self.stats();
+        let help = "Pieces of this member's broadcasts that followed its shortest-path tree.";
+        add(out, "pieces_on_paths_total", "counter", help, stats.pieces_on_paths);
+        let help = "Pieces of this member's broadcasts that fell back to ordinary relays, although it is set to follow paths.";
+        add(out, "pieces_off_paths_total", "counter", help, stats.pieces_off_paths);
+        let help =
+            "Times that this member sent a piece past a region that was unfit to pass it on.";
+        add(out, "regions_bypassed_total", "counter", help, stats.regions_bypassed);
     }
 
     fn add_steady_view(&self, out: &mut String) {

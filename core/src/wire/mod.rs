@@ -19,6 +19,7 @@
 //! | [`envelope`] | Rumormill's header inside a user message |
 //! | [`control`] | announcements and requests of broadcasts, and maintenance of broadcast trees |
 //! | `relay` | fragments of relayed broadcasts, with their acknowledgements and repair |
+//! | `paths` | distance vectors and subtrees, by which relayed broadcasts follow the network's paths |
 //! | `session` | handshake, batches and acknowledgements of reliable direct messages |
 //! | `speaker` | identification of a sender whose source address is unknown |
 //! | `nearby` | discovery of nearby members, and links with them |
@@ -40,6 +41,7 @@ pub mod message;
 pub mod msgpack;
 pub(crate) mod nearby;
 pub mod packet;
+pub(crate) mod paths;
 mod reader;
 pub(crate) mod relay;
 pub mod sections;
