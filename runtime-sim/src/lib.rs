@@ -58,6 +58,7 @@
 // | `check` | invariants, checked from outside the nodes |
 // | `scenario` | a configuration with faults, drawn from a seed |
 // | `contract` | the promises of broadcasts, on ordinary networks drawn from a seed |
+// | `mesh`, `crossings` | chains and rings of sites, and the links that broadcasts cross in them |
 // | `swarm` | results of many seeds |
 // | `fields` | reproductions of failures that users have reported |
 // | `crowd` | formation, broadcasts, churn and gray failures of a large cluster |
@@ -79,6 +80,9 @@ pub mod commands;
 pub mod contract;
 #[cfg(feature = "tools")]
 #[doc(hidden)]
+pub mod crossings;
+#[cfg(feature = "tools")]
+#[doc(hidden)]
 pub mod crowd;
 #[cfg(feature = "program")]
 mod explore;
@@ -87,6 +91,9 @@ mod explore;
 pub mod fields;
 #[doc(hidden)]
 pub mod graphs;
+#[cfg(feature = "tools")]
+#[doc(hidden)]
+pub mod mesh;
 #[cfg(feature = "tools")]
 #[doc(hidden)]
 pub mod mutants;

@@ -166,6 +166,15 @@ pub fn run_zones(seed: u64) -> Result<Hash, Failure> {
     run_drawn(seed, Trial::draw_zones, "--trial --zones")
 }
 
+/// Runs the [trial on a chain or a ring](Trial::draw_paths) of a seed, and returns the hash of the run.
+///
+/// # Errors
+///
+/// [`Failure`] if the run panics or violates the contract.
+pub fn run_paths(seed: u64) -> Result<Hash, Failure> {
+    run_drawn(seed, Trial::draw_paths, "--trial --paths")
+}
+
 fn run_drawn(seed: u64, draw: fn(u64) -> Trial, flags: &str) -> Result<Hash, Failure> {
     let (kind, rule, what) = match catch_unwind(|| draw(seed).run(Tracer::default())) {
         Ok((Ok(_), tracer)) => return Ok(tracer.hash()),

@@ -1,5 +1,6 @@
 //! The contract of the relay route on ordinary networks.
 
+use rumormill_sim::Tracer;
 use rumormill_sim::contract::Trial;
 use rumormill_sim::swarm::{run_sites, run_trial, run_zones};
 
@@ -22,6 +23,19 @@ fn zones_without_lines_carry_most_of_a_link() {
     let seeds = if crate::is_whole() { 0..6 } else { 0..1 };
     let failures: Vec<_> = seeds.filter_map(|seed| run_zones(seed).err()).collect();
     assert!(failures.is_empty(), "{failures:#?}");
+}
+
+#[test]
+fn broadcasts_keep_their_contract_along_paths() {
+    let seeds = if crate::is_whole() { 0..40 } else { 0..3 };
+    let run = |seed| {
+        Trial::draw_paths(seed)
+            .run(Tracer::off())
+            .0
+            .unwrap_or_else(|it| panic!("seed {seed}: {it:?}"))
+    };
+    let with_paths = seeds.clone().filter(|&seed| run(seed).pieces_on_paths > 0).count();
+    assert!(with_paths * 2 > seeds.count(), "paths formed in only {with_paths} trials");
 }
 
 /// The healthy members must request what the writer has sent while it was offline, and then get its backlog at once.

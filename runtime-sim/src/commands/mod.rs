@@ -21,6 +21,7 @@ mod explore;
 mod fields;
 mod gray;
 mod mutants;
+mod paths;
 mod play;
 mod progress;
 mod screen;
@@ -127,9 +128,17 @@ enum Command {
     ///
     /// Exit codes: 0 the run has ended, whatever its result, 2 bad arguments, 101 a bug of ours, 130 interrupted.
     Gray(gray::GrayArgs),
+    /// Measure broadcasts on chains, rings and meshes, without and with the setting `follow_paths`.
+    ///
+    /// Prints a table in Markdown, one row at a time, whose cells read "off → on". Links take 10 ms, and each seed has 400
+    /// broadcasts. A quick run: `sim paths chain --seeds 1`.
+    ///
+    /// Exit codes: 0 all is well, 2 bad arguments, 4 a broadcast was lost or repeated, 101 a bug of ours.
+    Paths(paths::PathsArgs),
 }
 
 #[derive(Debug, Args)]
+#[allow(clippy::struct_excessive_bools, reason = "each is a flag")]
 struct RunArgs {
     /// A link of the page, in quotes: the part behind its # is enough
     #[arg(value_name = "LINK", exclusive = true)]
@@ -152,6 +161,9 @@ struct RunArgs {
     /// Run the seed's trial of a heavy load in zones without shared lines
     #[arg(long, requires = "trial", conflicts_with = "sites")]
     zones: bool,
+    /// Run the seed's trial on a chain or a ring, in which most members follow paths
+    #[arg(long, requires = "trial", conflicts_with_all = ["sites", "zones"])]
+    paths: bool,
     /// Number of nodes
     #[arg(long, value_name = "N", value_parser = nodes)]
     nodes: Option<usize>,
@@ -296,6 +308,7 @@ pub fn main() -> ExitCode {
         Command::Fields(args) => fields::fields(&args),
         Command::Crowd(args) => crowd::crowd(&args),
         Command::Gray(args) => gray::gray(&args),
+        Command::Paths(args) => paths::paths(&args),
     }
 }
 
@@ -316,9 +329,10 @@ fn run(args: RunArgs) -> ExitCode {
         }
     };
     let (result, mut tracer) = if args.trial {
-        let draw = match (args.sites, args.zones) {
-            (true, _) => Trial::draw_sites,
-            (_, true) => Trial::draw_zones,
+        let draw = match args {
+            RunArgs { sites: true, .. } => Trial::draw_sites,
+            RunArgs { zones: true, .. } => Trial::draw_zones,
+            RunArgs { paths: true, .. } => Trial::draw_paths,
             _ => Trial::draw,
         };
         run_trial(&draw(args.seed), tracer)

@@ -15,7 +15,8 @@ use super::{
 };
 use crate::scenario::Class;
 use crate::swarm::{
-    Choice, Failure, Kind, SEEDS_MAX, Tally, run_seed, run_sites, run_trial, run_zones, shrink,
+    Choice, Failure, Kind, SEEDS_MAX, Tally, run_paths, run_seed, run_sites, run_trial, run_zones,
+    shrink,
 };
 use crate::trace::Hash;
 
@@ -41,6 +42,8 @@ enum Trials {
     Sites,
     /// Every seed runs only its trial with zones and a heavy load
     Zones,
+    /// Every seed runs only its trial on a chain or a ring, in which most members follow paths
+    Paths,
     /// Every seed runs only its scenario
     None,
 }
@@ -53,6 +56,7 @@ impl Trials {
             Self::Only => Some(run_trial),
             Self::Sites => Some(run_sites),
             Self::Zones => Some(run_zones),
+            Self::Paths => Some(run_paths),
             Self::Some | Self::None => None,
         }
     }

@@ -57,6 +57,8 @@ pub struct Report {
     pub bound: Duration,
     /// The bytes on shared lines in percent of the bytes that had to cross, if the trial has lines and large payloads.
     pub line_percent: Option<u64>,
+    /// Number of pieces that the running members have sent along their shortest-path trees.
+    pub pieces_on_paths: u64,
 }
 
 impl fmt::Display for Report {
@@ -66,6 +68,9 @@ impl fmt::Display for Report {
             "the 95th percentile of the delays is {:?}, of {:?} allowed",
             self.delay, self.bound
         )?;
+        if self.pieces_on_paths > 0 {
+            write!(f, ", and {} pieces followed paths", self.pieces_on_paths)?;
+        }
         self.line_percent.map_or(Ok(()), |percent| {
             write!(f, ", and the lines carried {percent} % of the bytes that had to cross")
         })
@@ -119,8 +124,12 @@ pub(super) fn judge(
         .collect();
     delays.sort_unstable();
     let delay = delays.get(delays.len().saturating_sub(1) * 95 / 100);
-    let report =
-        Report { delay: delay.copied().unwrap_or(Duration::MAX), bound, line_percent: None };
+    let report = Report {
+        delay: delay.copied().unwrap_or(Duration::MAX),
+        bound,
+        line_percent: None,
+        pieces_on_paths: 0,
+    };
     if report.delay > bound {
         return Err(Finding { clause: Clause::Timeliness, what: report.to_string() });
     }
@@ -208,7 +217,12 @@ mod tests {
 
     #[test]
     fn suspicions_and_a_wasted_line_are_found() {
-        let report = Report { delay: Duration::ZERO, bound: Duration::ZERO, line_percent: None };
+        let report = Report {
+            delay: Duration::ZERO,
+            bound: Duration::ZERO,
+            line_percent: None,
+            pieces_on_paths: 0,
+        };
         let clauses =
             [(0, None), (0, Some(150)), (1, None), (0, Some(151))].map(|(suspicions, percent)| {
                 judge_lines(report, suspicions, percent).err().map(|it| it.clause)

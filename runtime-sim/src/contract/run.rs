@@ -9,6 +9,7 @@ use rumormill::{Channel, Event, EventKind, Instant, Node, Params};
 use super::judge::{Finding, Journal, Report, Scheduled, judge, judge_lines};
 use super::trial::{TUNNEL_MTU, Trial, Trouble};
 use crate::chance::Ratio;
+use crate::mesh::with_paths;
 use crate::network::Network;
 use crate::process::{ProcessId, Silent, Spawn};
 use crate::trace::Tracer;
@@ -95,13 +96,17 @@ impl Trial {
                 (self.payload_len >= LARGE_PAYLOAD).then(|| for_broadcasts * 100 / needed);
             result = result.and_then(|report| judge_lines(report, suspicions, percent));
         }
-        (result, world.into_tracer())
+        let nodes = world.ids().filter_map(|id| world.node(id));
+        let pieces_on_paths = nodes.map(|node| node.stats().pieces_on_paths).sum();
+        (result.map(|report| Report { pieces_on_paths, ..report }), world.into_tracer())
     }
 
     fn build_world(&self, tracer: Tracer) -> TrialWorld {
         let params_of = |index| {
             let zone = self.sites.as_ref().and_then(|sites| sites.zone_of(index));
-            Params::quick().configure(|config| config.zone = zone).expect("any zone is valid")
+            let zone = self.mesh.map_or(zone, |mesh| mesh.zone_of(index));
+            let params = Params::quick().configure(|it| it.zone = zone).expect("any zone is valid");
+            with_paths(params, self.mesh.is_some_and(|mesh| mesh.follows_paths(index)))
         };
         let spawns = (0..self.nodes).map(|index| Spawn::numbered(index, params_of(index)));
         let recorder = Recorder {
@@ -116,6 +121,7 @@ impl Trial {
         } else {
             world.network_mut().jitter = self.jitter;
         }
+        world.set_distances(self.mesh.map(|it| it.mesh.distances(self.nodes)).unwrap_or_default());
         world.spawn_known(spawns.map(|spawn| (spawn, Silent)));
         for id in world.ids() {
             world.set_bandwidth(id, Some(self.link(self.bytes_per_second)));

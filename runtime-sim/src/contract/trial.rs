@@ -5,6 +5,7 @@ use core::time::Duration;
 
 use super::sites::Sites;
 use crate::chance::{Chance, Part, Ratio};
+use crate::mesh::DrawnMesh;
 use crate::network::Latency;
 use crate::world::Bandwidth;
 
@@ -50,6 +51,8 @@ pub struct Trial {
     /// Time in milliseconds that a link needs to empty its full buffer.
     buffer_ms: u64,
     pub(super) sites: Option<Sites>,
+    /// The chain or ring of a trial whose members follow paths.
+    pub(super) mesh: Option<DrawnMesh>,
     /// Time by which a route change lengthens the paths.
     pub(super) detour: Duration,
     /// The only member whose paths become longer, or `None` if all paths do.
@@ -95,6 +98,7 @@ impl Trial {
             bytes_per_second: 125_000 * *rng.pick(&[2, 5, 10, 20]),
             buffer_ms: *rng.pick(&[15, 100, 1_000]),
             sites: None,
+            mesh: None,
             detour: ms(*rng.pick(&[0, 0, 20, 50])),
             rerouted: None,
             detour_at: rng.between(WRITING / 8, WRITING / 2),
@@ -127,6 +131,7 @@ impl Trial {
             bytes_per_second: 125_000 * *rng.pick(&[10, 20, 100, 100, 1_000]),
             buffer_ms: 100,
             sites: Some(sites),
+            mesh: None,
             detour: ms(*rng.pick(&[0, 0, 0, 40, 150])),
             rerouted: Some(rng.index_below(nodes)),
             detour_at: rng.between(WRITING / 8, WRITING / 2),
@@ -157,6 +162,24 @@ impl Trial {
             writers: (0..*rng.pick(&[1, 1, 1, 2])).map(|_| rng.index_below(nodes)).collect(),
             load_percent: 70,
             ..Self::draw_sites(seed)
+        }
+    }
+
+    /// Draws a trial on a chain or a ring, in which most members follow paths. The member with trouble is in the middle.
+    ///
+    /// The conditions are those of [`draw`](Self::draw), but with loads and jitter that usually let the paths form.
+    #[must_use]
+    pub fn draw_paths(seed: u64) -> Self {
+        let (trial, rng) = (Self::draw(seed), &mut Chance::child(seed, Part::Scenario));
+        Self {
+            latency: Latency::Uniform(Duration::from_micros(100)),
+            jitter: Duration::from_millis(*rng.pick(&[0, 0, 1, 5])),
+            bytes_per_second: 125_000 * *rng.pick(&[10, 100]),
+            mesh: Some(DrawnMesh::draw(seed, trial.nodes)),
+            rerouted: rng.happens(Ratio::percent(50)).then(|| rng.index_below(trial.nodes)),
+            payload_len: *rng.pick(&[64, 64, 1_200, 3_000]),
+            load_percent: *rng.pick(&[1, 1, 5]),
+            ..trial
         }
     }
 
@@ -192,6 +215,7 @@ impl Trial {
     /// for half a second of timers. The depth of the buffers does not count, because a modest load must not fill them.
     pub(super) fn delay_bound(&self) -> Duration {
         let distance = self.sites.as_ref().map_or(Duration::ZERO, |sites| sites.distance);
+        let distance = self.mesh.map_or(distance, |it| it.mesh.longest());
         let hop = self.latency.longest() + distance + self.detour + self.jitter + self.burst;
         7 * hop + 4 * self.transmission() + Duration::from_millis(500)
     }
@@ -205,6 +229,7 @@ impl fmt::Display for Trial {
         writeln!(f, "nodes       = {}, {} with an MTU of {TUNNEL_MTU}", self.nodes, self.tunnels)?;
         writeln!(f, "latency     = {}", self.latency)?;
         self.sites.iter().try_for_each(|sites| sites.fmt(f))?;
+        self.mesh.iter().try_for_each(|mesh| writeln!(f, "sites       = {mesh}"))?;
         let whose = self.rerouted.map_or("all nodes".into(), |index| format!("node {index}"));
         writeln!(f, "detour      = {:?} for {whose} after {:?}", self.detour, self.detour_at)?;
         writeln!(f, "jitter      = {:?}, {order}", self.jitter)?;

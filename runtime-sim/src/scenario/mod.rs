@@ -68,6 +68,8 @@ pub const CRASHES_MAX: u64 = 1_000;
 pub const BROADCASTS_MAX: u64 = 1_000;
 /// Maximum number of user actions other than short broadcasts.
 const ERRANDS_MAX: u64 = 30;
+/// Number of further broadcasts in scenarios whose members follow paths.
+const PATH_BROADCASTS: u64 = 200;
 /// Number of latency groups in scenarios that do not have uniform latency.
 const GROUPS: usize = 4;
 /// Number of rounds of probing and push/pull that the cluster is given to converge after the faults end.
@@ -171,6 +173,18 @@ impl Scenario {
             operators,
         }
         .without(Class::ALL.iter().copied().collect::<Classes>().without(faults))
+        .adapt_to_paths()
+    }
+
+    /// Lets the paths form, if the members follow them. The mesh must then decide the delays, and each member must write several
+    /// times, because its first piece only starts a survey.
+    fn adapt_to_paths(mut self) -> Self {
+        if Route::of(&self).mesh().is_some() {
+            self.network.latency = Latency::Uniform(Duration::from_micros(100));
+            self.network.jitter /= 20;
+            self.broadcasts += PATH_BROADCASTS;
+        }
+        self
     }
 
     /// Disables the given kinds of faults. All other faults happen as before.
@@ -214,8 +228,9 @@ impl Scenario {
         let config = self.config(0);
         let exchange = config.push_pull_interval.unwrap_or_default();
         let probe = config.probe_interval.unwrap_or_default();
-        let round =
-            self.network.held_back + self.network.jitter + 4 * self.network.latency.longest();
+        let across_mesh = Route::of(self).mesh().map_or(Duration::ZERO, |it| it.mesh.longest());
+        let longest = self.network.latency.longest() + across_mesh;
+        let round = self.network.held_back + self.network.jitter + 4 * longest;
         let ghosts = self.faults.has(Class::Ghosts) || self.faults.has(Class::Replay);
         let burial = if ghosts || self.can_names_be_misdirected() {
             // A full table rejects real members. They can be added only after the fake members have been reaped.
@@ -283,9 +298,9 @@ impl Scenario {
     }
 
     /// Checks a node's configuration, and adds the extra settings of this scenario.
-    fn params(&self, config: Config) -> Params {
+    fn params(&self, index: usize, config: Config) -> Params {
         let params =
-            Params::try_from(config).and_then(|params| params.with(Route::of(self).extra()));
+            Params::try_from(config).and_then(|params| params.with(Route::of(self).extra(index)));
         params.expect("a scenario's numbers fit together")
     }
 
@@ -503,6 +518,8 @@ pub struct Outcome {
     pub fired: Fired,
     /// Counters of the world.
     pub stats: WorldStats,
+    /// Number of pieces that nodes have sent along their shortest-path trees.
+    pub pieces_on_paths: u64,
 }
 
 impl fmt::Display for Outcome {
@@ -521,6 +538,9 @@ impl fmt::Display for Outcome {
         writeln!(f, "bytes on wire   {}", self.stats.wire_bytes())?;
         writeln!(f, "crashes         {crashes}, {restarts} started anew")?;
         writeln!(f, "faults          {}", fired.join(", "))?;
+        if self.pieces_on_paths > 0 {
+            writeln!(f, "on paths        {} pieces", self.pieces_on_paths)?;
+        }
         writeln!(f, "hash            {}", self.hash)
     }
 }

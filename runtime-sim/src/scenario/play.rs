@@ -18,6 +18,7 @@ use super::caps;
 use super::class::{Class, Fired};
 use super::listener::{CHANNEL, Disk, Listener, long_message, message, tags};
 use super::plan::{Action, Planned, Size, plan};
+use super::route::Route;
 use super::{Outcome, Scenario, Violation, numbered};
 use crate::chance::Chance;
 use crate::check::{Checker, Rule};
@@ -69,6 +70,7 @@ struct ScenarioRun<'a> {
     boots: BTreeMap<ProcessId, [Instant; 2]>,
     healed_after: Duration,
     delivered_after: Duration,
+    pieces_on_paths: u64,
 }
 
 impl<'a> ScenarioRun<'a> {
@@ -81,7 +83,10 @@ impl<'a> ScenarioRun<'a> {
         if scenario.is_garbling() {
             checker.expect_garbling();
         }
-        let world = World::watched(scenario.seed, scenario.network, checker).traced(tracer);
+        let mut world = World::watched(scenario.seed, scenario.network, checker).traced(tracer);
+        if let Some(drawn) = Route::of(scenario).mesh() {
+            world.set_distances(drawn.mesh.distances(scenario.nodes));
+        }
         let mut play = Self {
             scenario,
             world,
@@ -96,6 +101,7 @@ impl<'a> ScenarioRun<'a> {
             boots: BTreeMap::new(),
             healed_after: Duration::ZERO,
             delivered_after: Duration::ZERO,
+            pieces_on_paths: 0,
         };
         for index in 0..scenario.nodes {
             let clock = play.drawn_clock();
@@ -387,7 +393,7 @@ impl<'a> ScenarioRun<'a> {
     }
 
     fn crash(&mut self, id: ProcessId) -> u64 {
-        self.count_refusals(id);
+        self.collect_counters(id);
         self.count_drift(id);
         let Some(mut app) = self.world.crash(id) else { return 0 };
         self.still_since.remove(&id);
@@ -407,8 +413,10 @@ impl<'a> ScenarioRun<'a> {
         1
     }
 
-    /// Adds the number of times that a node hit its lowered limits to the fault counts. Called at the end of a boot.
-    fn count_refusals(&mut self, id: ProcessId) {
+    /// Adds the number of times that a node hit its lowered limits to the fault counts, and counts its pieces on paths.
+    /// Called at the end of a boot.
+    fn collect_counters(&mut self, id: ProcessId) {
+        self.pieces_on_paths += self.world.node(id).map_or(0, |node| node.stats().pieces_on_paths);
         let reached = self.world.node(id).map(caps::reached);
         for (class, times) in reached.into_iter().flatten() {
             if self.scenario.faults.has(class) {
@@ -457,7 +465,7 @@ impl<'a> ScenarioRun<'a> {
 
     fn outcome(&mut self) -> Outcome {
         self.ids().for_each(|id| {
-            self.count_refusals(id);
+            self.collect_counters(id);
             self.count_drift(id);
         });
         self.fired.add(Class::Crosstalk, self.world.watch().crossed());
@@ -483,12 +491,13 @@ impl<'a> ScenarioRun<'a> {
             delivered_after: self.delivered_after,
             fired: self.fired.clone(),
             stats,
+            pieces_on_paths: self.pieces_on_paths,
         }
     }
 }
 
 fn params(scenario: &Scenario, index: usize) -> Params {
-    scenario.params(scenario.config(index))
+    scenario.params(index, scenario.config(index))
 }
 
 /// Converts a `Size` to a payload length in bytes for this node.

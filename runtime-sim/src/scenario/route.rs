@@ -8,6 +8,7 @@ use core::fmt;
 use rumormill::{Config, ExtraConfig, Mode, Zone};
 
 use super::Scenario;
+use crate::mesh::DrawnMesh;
 
 const ZONES: [&str; 3] = ["a", "b", "c"];
 
@@ -29,11 +30,16 @@ pub(super) enum Route {
     SmallMemory,
     /// One member supports only broadcast trees. The cluster switches routes whenever that member joins or leaves.
     Mixed,
+    /// Like `Relays`, but the members are on a chain or a ring of sites, and most of them follow paths.
+    Paths(DrawnMesh),
 }
 
 impl Route {
-    pub(super) const fn of(scenario: &Scenario) -> Self {
+    pub(super) fn of(scenario: &Scenario) -> Self {
         match (scenario.mode, scenario.seed % 8) {
+            (Mode::Matching, 3 | 5) if scenario.seed % 16 > 8 => {
+                Self::Paths(DrawnMesh::draw(scenario.seed, scenario.nodes))
+            }
             (Mode::Matching, 1) => Self::SmallMemory,
             (Mode::Matching, 3) => Self::Zones,
             (Mode::Matching, 5) => Self::Relays,
@@ -47,17 +53,23 @@ impl Route {
             Self::Zones => config.zone = Some(Zone::named(ZONES[index % ZONES.len()])),
             Self::SmallMemory => config.payload_cache_bytes_max = SMALL_MEMORY / 2,
             Self::Mixed => config.coordinates = index != 1,
+            Self::Paths(mesh) => config.zone = mesh.zone_of(index),
             Self::Listed | Self::Relays => {}
         }
         config.find_links = Some(self != Self::Listed && config.coordinates);
     }
 
-    pub(super) fn extra(self) -> ExtraConfig {
+    pub(super) fn extra(self, index: usize) -> ExtraConfig {
         let mut extra = ExtraConfig::default();
         if self == Self::SmallMemory {
             extra.relay_bytes_max = SMALL_MEMORY;
         }
+        extra.follow_paths = self.mesh().is_some_and(|mesh| mesh.follows_paths(index));
         extra
+    }
+
+    pub(super) const fn mesh(self) -> Option<DrawnMesh> {
+        if let Self::Paths(mesh) = self { Some(mesh) } else { None }
     }
 }
 
@@ -70,6 +82,7 @@ impl fmt::Display for Route {
             Self::Zones => ", and relays in three zones",
             Self::SmallMemory => ", and relays with little memory",
             Self::Mixed => ", and relays beside a member that knows only trees",
+            Self::Paths(mesh) => return write!(f, ", and relays on a {mesh}"),
         })
     }
 }

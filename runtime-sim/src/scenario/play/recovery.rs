@@ -96,7 +96,7 @@ impl ScenarioRun<'_> {
             if exchanges == Exchanges::Off {
                 config.push_pull_interval = None;
             }
-            let params = self.scenario.params(config);
+            let params = self.scenario.params(id.index(), config);
             self.world.call(id, |ctl, _| ctl.call(|node, now| node.set_params(now, params)));
         }
     }
