@@ -26,6 +26,7 @@ mod ops;
 mod orders;
 mod overlay;
 mod params;
+mod paths;
 mod probe;
 mod relays;
 mod requests;

@@ -300,6 +300,17 @@ pub(super) fn push_bounded<T>(list: &mut VecDeque<T>, item: T) {
     list.push_back(item);
 }
 
+/// Validates a configuration. The node follows paths if it can, unless it has jumbo frames, so that clusters are mixed.
+pub(super) fn params_of(config: Config) -> Params {
+    let mut extra = ExtraConfig::default();
+    // The smallest limit, so that short runs reach it.
+    extra.relay_bytes_max = 64 << 10;
+    let params = Params::try_from(config).and_then(|params| params.with(extra.clone()));
+    let params = params.expect("the parameters are valid");
+    extra.follow_paths = params.packet_size_max() < 9_000;
+    params.clone().with(extra).unwrap_or(params)
+}
+
 fn peer(index: usize, config: &Config) -> Peer {
     let epoch = u32::try_from(index).expect("there are few");
     let identity = Identity {
@@ -308,11 +319,7 @@ fn peer(index: usize, config: &Config) -> Peer {
         incarnation: Incarnation(1),
         boot_epoch: BootEpoch(epoch),
     };
-    // The smallest limit, so that short runs reach it.
-    let mut extra = ExtraConfig::default();
-    extra.relay_bytes_max = 64 << 10;
-    let params = Params::try_from(config.clone()).and_then(|params| params.with(extra));
-    let params = params.expect("the parameters are valid");
+    let params = params_of(config.clone());
     let seed = [u8::try_from(index).expect("there are few"); 32];
     Peer {
         node: Node::new(Instant::ZERO, identity, params, seed),

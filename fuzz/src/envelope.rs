@@ -37,6 +37,7 @@ pub fn envelope(user: &[u8], nodes: Nodes) {
         told_by_a_stream(user, setup);
         if relay::is_of_route(user) {
             relay::check_message(user, setup);
+            relay::check_message(user, Setup { follows_paths: true, ..setup });
         }
     }
 }

@@ -9,10 +9,10 @@ use rumormill::wire::message::{Message, PushPullHeader};
 use rumormill::wire::packet::put_label;
 use rumormill::wire::stream::put_user_message;
 use rumormill::{
-    Channel, Config, Delivery, Instant, Key, Keyring, Mode, NodeName, Params, StreamInput, Verdict,
+    Channel, Config, Delivery, Instant, Key, Keyring, Mode, NodeName, StreamInput, Verdict,
 };
 
-use super::cluster::{Cluster, Datagram, home, push_bounded};
+use super::cluster::{Cluster, Datagram, home, params_of, push_bounded};
 use super::draw::{Draw, NAMES};
 use super::world::{bytes_of, datagram, sealed, sealed_stream};
 use super::{encoded, hash, relay};
@@ -313,8 +313,7 @@ impl Run {
     }
 
     fn params(&mut self, draw: &mut Draw<'_>, at: usize) {
-        let config = similar(draw, &self.base);
-        let params = Params::try_from(config).expect("the parameters are valid");
+        let params = params_of(similar(draw, &self.base));
         self.cluster.tell(at, |node, now| node.set_params(now, params));
     }
 

@@ -12,6 +12,8 @@ const PIECE: &[u8] = b"RM\x1b";
 const CONTROL: &[u8] = b"RM\x1c";
 const BUNDLE: &[u8] = b"RM\x1e";
 
+const SUBTREE: &[u8] = b"RM\x1c\x0b";
+
 /// The flag that makes a message of the bundles' kind a segment of a train.
 const SEGMENT: u8 = 16;
 
@@ -46,12 +48,16 @@ pub(super) fn check_message(user: &[u8], setup: Setup<'_>) {
     }
     // A rumour may wait for earlier ones of its origin.
     world.wake(24);
+    let piece = match user.strip_prefix(SUBTREE).filter(|_| setup.follows_paths) {
+        Some([_, _, len, rest @ ..]) => rest.get(3 * usize::from(*len)..).unwrap_or_default(),
+        _ => user,
+    };
     let mut told = Vec::new();
     for fact in &world.facts {
         let EventKind::Rumor { id, payload, .. } = fact else { continue };
-        let is_unchanged = match user.starts_with(BUNDLE) {
+        let is_unchanged = match piece.starts_with(BUNDLE) {
             true => (0..=user.len()).any(|start| user[start..].starts_with(payload)),
-            false => user.starts_with(PIECE) && user.ends_with(payload) && told.is_empty(),
+            false => piece.starts_with(PIECE) && user.ends_with(payload) && told.is_empty(),
         };
         assert!(is_unchanged, "a piece is told unchanged");
         assert!(!told.contains(&id), "a rumour is told once");
@@ -134,7 +140,20 @@ fn draw_piece(draw: &mut Draw<'_>, Numbers { ticket, feed }: Numbers) -> Vec<u8>
     } else {
         out.extend(bytes);
     }
+    if has_span(flags) && form & 0x20 != 0 {
+        out = [draw_subtree(draw), out].concat();
+    }
     if form >= 0xc0 { draw_segment(draw, &out) } else { out }
+}
+
+/// Draws the bytes that wrap a piece in a subtree of up to three regions, which need not form a tree.
+fn draw_subtree(draw: &mut Draw<'_>) -> Vec<u8> {
+    let len = 1 + draw.byte() % 3;
+    let mut out = [SUBTREE, &[0, 0, len]].concat();
+    for later in (0..len).rev() {
+        out.extend([draw.byte() % 4, draw.byte(), draw.byte() % (later + 2)]);
+    }
+    out
 }
 
 /// Draws a segment of a train with up to three segments, which further forgeries of the same length can complete.
@@ -147,10 +166,11 @@ fn draw_segment(draw: &mut Draw<'_>, piece: &[u8]) -> Vec<u8> {
 }
 
 fn draw_control(draw: &mut Draw<'_>, Numbers { ticket, feed }: Numbers) -> Vec<u8> {
-    let kind = draw.byte() % 7;
-    let mut out = [CONTROL, &[kind, 0, 0]].concat();
+    let (kind, channel) =
+        draw.pick(&[(0, 0), (1, 0), (2, 0), (3, 0), (3, 1), (4, 0), (5, 0), (6, 0), (10, 0)]);
+    let mut out = [CONTROL, &[kind, 0, channel]].concat();
     match kind {
-        // An ack, a poll, a ping or a pong, an offer, and a request.
+        // An ack, a poll, a ping, a survey or a pong, an offer, a distance vector, and a request.
         0 | 1 => out.extend(ticket.into_iter().chain([draw.byte()])),
         2 => out.extend(ticket),
         3 | 4 if draw.once_in(2) => {
@@ -169,6 +189,10 @@ fn draw_control(draw: &mut Draw<'_>, Numbers { ticket, feed }: Numbers) -> Vec<u
             out.extend(feed);
             put_numbers(&mut out, draw, 2);
             out.push(draw.byte());
+        }
+        10 => {
+            put_numbers(&mut out, draw, 1);
+            (0..draw.byte() % 4).for_each(|region| out.extend([region, draw.byte(), draw.byte()]));
         }
         _ => {
             out.extend(feed);

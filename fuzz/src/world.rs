@@ -11,8 +11,8 @@ use rumormill::wire::packet::{self, Checksum, Opener, PacketError, PacketWriter,
 use rumormill::wire::stream::{Layers, frame};
 use rumormill::wire::tags::{Advert, CAPABILITY_ENVELOPE, CAPABILITY_LINKS};
 use rumormill::{
-    AskId, BootEpoch, Config, EventKind, Identity, Incarnation, Instant, Key, Keyring, Member,
-    MemberState, Mode, Node, NodeName, Output, Params, StreamId, StreamInput, Verdict,
+    AskId, BootEpoch, Config, EventKind, ExtraConfig, Identity, Incarnation, Instant, Key, Keyring,
+    Member, MemberState, Mode, Node, NodeName, Output, Params, StreamId, StreamInput, Verdict,
 };
 
 use super::encoded;
@@ -88,6 +88,7 @@ pub(super) fn sealed_answer(text: &[u8], version: Version, label: &[u8]) -> Vec<
 
 /// The cluster of a node.
 #[derive(Clone, Copy, Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "the settings are independent")]
 pub(super) struct Setup<'a> {
     pub(super) mode: Mode,
     pub(super) label: &'a [u8],
@@ -98,11 +99,21 @@ pub(super) struct Setup<'a> {
     pub(super) asks: bool,
     /// Whether the node finds its links, and so takes part in the relay route.
     pub(super) relays: bool,
+    /// Whether the node also accepts subtrees, and answers surveys with its distance vector.
+    pub(super) follows_paths: bool,
 }
 
 impl<'a> Setup<'a> {
     pub(super) const fn plain(mode: Mode, label: &'a [u8]) -> Self {
-        Self { mode, label, sealed: None, compression: false, asks: false, relays: false }
+        Self {
+            mode,
+            label,
+            sealed: None,
+            compression: false,
+            asks: false,
+            relays: false,
+            follows_paths: false,
+        }
     }
 
     /// All that a cluster may be, beside plain.
@@ -188,7 +199,10 @@ impl World {
             incarnation: Incarnation(1),
             boot_epoch: BootEpoch(1),
         };
-        let params = Params::try_from(setup.config()).expect("the parameters are valid");
+        let mut extra = ExtraConfig::default();
+        extra.follow_paths = setup.follows_paths;
+        let params = Params::try_from(setup.config()).and_then(|params| params.with(extra));
+        let params = params.expect("the parameters are valid");
         let packet_size_max = params.packet_size_max();
         let mut world = Self {
             node: Node::new(Instant::ZERO, identity, params, [7; 32]),

@@ -74,6 +74,8 @@ pub struct Sent {
 pub struct Cluster {
     pub now: Instant,
     pub latency: Duration,
+    /// The further delay of the datagrams from one node to another.
+    pub distances: BTreeMap<(usize, usize), Duration>,
     /// One in this many datagrams is lost; 0 loses none.
     pub lose_one_in: u32,
     /// The last byte of each piece on a stream is another one.
@@ -258,6 +260,7 @@ impl Cluster {
         let mut cluster = Self {
             now: Instant::ZERO,
             latency: Duration::from_millis(1),
+            distances: BTreeMap::new(),
             lose_one_in: 0,
             sent: Vec::new(),
             events: Vec::new(),
@@ -627,8 +630,9 @@ impl Cluster {
         let lost = self.lose_one_in > 0 && self.random().is_multiple_of(self.lose_one_in.into());
         let cut = [&self.cuts, &self.datagram_cuts].iter().any(|cuts| cuts.contains(&(from, peer)));
         if !lost && !cut {
+            let distance = self.distances.get(&(from, peer)).copied().unwrap_or_default();
             let from = self.sources.get(&from).copied().unwrap_or_else(|| self.home(from));
-            self.post(peer, Parcel::Packet { from, bytes });
+            self.post_after(distance, peer, Parcel::Packet { from, bytes });
         }
     }
 
@@ -660,7 +664,11 @@ impl Cluster {
     }
 
     fn post(&mut self, to: usize, parcel: Parcel) {
-        let at = self.now + self.latency;
+        self.post_after(Duration::ZERO, to, parcel);
+    }
+
+    fn post_after(&mut self, distance: Duration, to: usize, parcel: Parcel) {
+        let at = self.now + self.latency + distance;
         self.parcels.insert((at, self.next), (to, parcel));
         self.next += 1;
     }

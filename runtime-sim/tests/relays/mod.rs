@@ -9,6 +9,7 @@
 //! | `jitter` | jitter together with loss, where a relay easily takes a healthy member for a slow one |
 //! | `joining` | replays beside new broadcasts, and members that take over an address |
 //! | `lines` | sites that share one narrow line |
+//! | `paths` | shortest-path trees on chains and rings: their gain, and their behaviour under faults |
 //! | `payloads` | large payloads, their limits, and the order of delivery |
 //! | `regions` | direct paths between distant members, also after crashes, losses and partitions |
 //!
@@ -21,6 +22,7 @@ mod faults;
 mod jitter;
 mod joining;
 mod lines;
+mod paths;
 mod payloads;
 mod regions;
 

@@ -189,6 +189,14 @@ impl Simulation {
         self.0.change_host(host, |host| host.delay = delay);
     }
 
+    /// Delays the traffic between two hosts by this much in each direction, in addition to their own [delays](Self::set_delay).
+    ///
+    /// Use this to place hosts in distant sites. A distance is no fault, so [`heal`](Self::heal) keeps it.
+    #[track_caller]
+    pub fn set_distance(&self, one: &str, other: &str, delay: Duration) {
+        self.0.set_distance(one, other, delay);
+    }
+
     /// Loses this percentage of the packets from and to a host. Streams retransmit, so they only become slower.
     ///
     /// # Panics

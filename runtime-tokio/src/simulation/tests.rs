@@ -33,6 +33,21 @@ async fn open_stream(sim: &Simulation) -> (SimulatedStream, SimulatedStream, [Bi
 }
 
 #[test]
+fn a_distance_delays_only_its_pair_of_hosts_and_outlasts_healing() {
+    simulate(0..1, async |sim| {
+        let [ada, bob, eve] = ["ada", "bob", "eve"].map(|name| bind(&sim, name));
+        sim.set_distance("bob", "ada", 2 * SECOND);
+        sim.heal();
+        for (to, seconds) in [(&bob, 4), (&eve, 0)] {
+            let start = Instant::now();
+            ada.0.connect(to.0.0.addr).await?;
+            assert_eq!(start.elapsed().as_secs(), seconds);
+        }
+        Ok(())
+    });
+}
+
+#[test]
 fn a_stream_keeps_all_bytes_in_order_under_loss_changing_delay_and_a_partition() {
     simulate(0..10, async |sim| {
         let (mut ada, mut bob, _bindings) = open_stream(&sim).await;

@@ -52,6 +52,8 @@ struct WorldState {
     partitions: Vec<BTreeSet<HostId>>,
     /// Pairs of a sender and a receiver between which no packet passes.
     cuts: BTreeSet<(HostId, HostId)>,
+    /// The further delay between two hosts. The host with the lower id comes first.
+    distances: BTreeMap<(HostId, HostId), Duration>,
     /// Names in DNS that stand for several hosts.
     dns: BTreeMap<String, Vec<String>>,
     ports_assigned: u16,
@@ -171,6 +173,7 @@ impl World {
             addresses: BTreeMap::new(),
             partitions: Vec::new(),
             cuts: BTreeSet::new(),
+            distances: BTreeMap::new(),
             dns: BTreeMap::new(),
             ports_assigned: 0,
             time_limit: TIME_LIMIT,
@@ -307,6 +310,13 @@ impl World {
         state.cuts.insert(pair);
     }
 
+    #[track_caller]
+    pub(super) fn set_distance(&self, one: &str, other: &str, delay: Duration) {
+        let mut state = lock(&self.state);
+        let (one, other) = (state.expect_host(one), state.expect_host(other));
+        state.distances.insert((one.min(other), one.max(other)), delay);
+    }
+
     pub(super) fn heal(&self) {
         let mut state = lock(&self.state);
         state.partitions.clear();
@@ -354,13 +364,14 @@ impl World {
     /// Draws the latency of a packet; `None` if the packet is lost.
     pub(super) fn draw_latency(&self, from: HostId, to: HostId) -> Option<Duration> {
         let is_cut = self.is_cut(from, to);
-        let WorldState { hosts, random, .. } = &mut *lock(&self.state);
+        let WorldState { hosts, distances, random, .. } = &mut *lock(&self.state);
+        let distance = distances.get(&(from.min(to), from.max(to))).copied().unwrap_or_default();
         let (from, to) = (&hosts[from], &hosts[to]);
         let mut is_lost_at = |host: &Host| random.below(100) < host.loss_percent.into();
         if is_cut || is_lost_at(from) || is_lost_at(to) {
             return None;
         }
-        Some(Duration::from_millis(1 + random.below(3)) + from.delay + to.delay)
+        Some(Duration::from_millis(1 + random.below(3)) + distance + from.delay + to.delay)
     }
 }
 

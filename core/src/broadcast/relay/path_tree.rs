@@ -107,10 +107,11 @@ impl PathTree {
             (self.paused_pieces, self.good_pieces) = (self.last_pause, 0);
             // The survey comes shortly before the end of the pause, so that the tree resumes with fresh round trips.
             self.pieces_until_survey = self.paused_pieces - PAUSE_MIN / 2;
-        } else if self.good_pieces < RECOVERY_PIECES {
-            self.good_pieces += 1;
         } else {
-            self.last_pause = 0;
+            self.good_pieces = self.good_pieces.saturating_add(1);
+            if self.good_pieces >= RECOVERY_PIECES {
+                self.last_pause = 0;
+            }
         }
     }
 

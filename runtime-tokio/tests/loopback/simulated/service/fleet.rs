@@ -19,6 +19,21 @@ pub(super) const MEMBERS_MAX: usize = 5;
 /// Number of processes that the election needs, and with which the group starts.
 pub(super) const QUORUM: usize = 3;
 
+/// The one-way delay between neighbouring sites, if the service is spread over sites.
+const LINK: Duration = Duration::from_millis(25);
+
+/// Returns whether a seed spreads the service over a chain or a ring of sites, in which most processes follow paths.
+pub(super) const fn has_sites(seed: u64) -> bool {
+    seed % 8 >= 6
+}
+
+/// Returns the delay between the sites of two processes. Processes fill the sites in turn.
+fn measure_distance(seed: u64, one: &Process, other: &Process) -> Duration {
+    let apart = (one.id % MEMBERS_MAX).abs_diff(other.id % MEMBERS_MAX);
+    let is_ring = seed % 16 >= 8;
+    LINK * u32::try_from(if is_ring { apart.min(MEMBERS_MAX - apart) } else { apart }).unwrap()
+}
+
 /// Source of a new process's name or address.
 #[derive(Clone, Copy, Debug)]
 enum Reuse {
@@ -118,12 +133,20 @@ impl Fleet {
             .take(&self.sim, &mut self.free_addresses)
             .unwrap_or_else(|| ([10, 9, number, 1], 7946).into());
         let mut options = NodeOptions::quick(name.as_str(), addr.to_string().as_str()).unwrap();
-        options.params = self.params.clone();
+        let mut extra = self.params.extra().clone();
+        extra.follow_paths = has_sites(self.sim.seed()) && number % 4 != 3;
+        options.params = self.params.clone().with(extra).unwrap();
         if number == 0 {
             // The founder must find itself, as nobody is ready yet.
             self.sim.set_dns("seeds", &[&name]);
         }
         let process = Process::start(&self.sim, &self.history, options, self.metadata, boot).await;
+        if has_sites(self.sim.seed()) {
+            for other in self.alive.lock().unwrap().iter() {
+                let distance = measure_distance(self.sim.seed(), &process, other);
+                self.sim.set_distance(&process.name, &other.name, distance);
+            }
+        }
         self.running.push_back(Arc::clone(&process));
         self.alive.lock().unwrap().push(Arc::clone(&process));
         process

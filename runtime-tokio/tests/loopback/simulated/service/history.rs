@@ -37,6 +37,8 @@ pub(super) struct ProcessRecord {
     /// Time at which the process was told to leave, or was killed.
     pub(super) stopped_at: Option<Duration>,
     pub(super) is_killed: bool,
+    /// Number of pieces that the process has sent along its shortest-path tree.
+    pub(super) pieces_on_paths: u64,
     /// Number of broadcasts that the process has sent while it listed nobody but dead members.
     pub(super) broadcasts_to_the_dead: u64,
     /// Time at which the process called `leave_within`.

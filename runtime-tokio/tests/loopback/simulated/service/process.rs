@@ -238,6 +238,8 @@ impl Process {
                 self.id
             );
             self.operate(self.draw_kind(&KINDS), draw(&self.sim, &[8, 8, 8, 2_000])).await;
+            let pieces = self.cluster.call(|node, _| node.stats().pieces_on_paths);
+            self.record(|record, _| record.pieces_on_paths = pieces);
             sleep(Duration::from_millis(self.sim.random(2_000) as u64)).await;
         }
     }
