@@ -184,6 +184,16 @@ impl NodeOptionsBuilder {
         self
     }
 
+    /// Lets light broadcasts reach a distant site through the sites that lie on its path, so that they cross each link about once.
+    ///
+    /// This helps on chains, rings and meshes of distant sites, and gains nothing on a LAN or in a cloud. Call it on all
+    /// members, because only those with [the setting](ExtraConfig::follow_paths) pass broadcasts on in this way. The build
+    /// fails if [`configure`](Self::configure) turns the relays off, for example by listing neighbours.
+    pub fn follow_paths(mut self) -> Self {
+        self.extra.follow_paths = true;
+        self
+    }
+
     /// Changes settings that have no method here. [`Config`] explains each of them.
     ///
     /// ```

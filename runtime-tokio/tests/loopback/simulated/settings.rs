@@ -1,6 +1,6 @@
 //! The builder of a member's settings, and the broadcasts that its settings deliver.
 
-use rumormill::{Channel, Config, EventKind, ExtraConfig, Mode, Params, Zone};
+use rumormill::{Channel, Config, ConfigError, EventKind, ExtraConfig, Mode, Params, Zone};
 use rumormill_tokio::simulation::simulate;
 use rumormill_tokio::{Cluster, NodeOptions, NodeOptionsBuilder, StartError};
 use tokio::time::{sleep, timeout};
@@ -32,6 +32,7 @@ fn each_choice_reaches_the_options() {
         .relay_bytes_max(2 << 20)
         .wait_for_all_members()
         .skip_replays()
+        .follow_paths()
         .build()
         .unwrap();
     assert_eq!(advertise, "192.0.2.7:1".parse().ok());
@@ -42,6 +43,22 @@ fn each_choice_reaches_the_options() {
     assert_eq!(params.packet_size_max, 1200);
     let ExtraConfig { relay_bytes_max, wait_for_all_members, fetch_replays, .. } = *params.extra();
     assert_eq!((relay_bytes_max, wait_for_all_members, fetch_replays), (2 << 20, true, false));
+    assert!(params.extra().follow_paths);
+}
+
+#[test]
+fn following_paths_without_relays_fails_the_build_with_the_reason() {
+    let reason =
+        |change: fn(&mut Config)| match builder("ada").follow_paths().configure(change).build() {
+            Err(StartError::Config(ConfigError::FollowPathsWithoutRelays { reason })) => reason,
+            other => panic!("{other:?}"),
+        };
+    assert!(reason(|config| config.rumor_mode = Mode::Classic).contains("matching"));
+    assert!(
+        reason(|config| config.neighbors = vec![([192, 0, 2, 1], 7946).into()])
+            .contains("neighbours")
+    );
+    assert!(reason(|config| config.prune = false).contains("prune"));
 }
 
 #[test]
