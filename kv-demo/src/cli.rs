@@ -9,6 +9,7 @@ mod client;
 mod completion;
 mod dns;
 mod environment;
+mod follow_paths;
 mod gossip_addr;
 mod help;
 mod import;

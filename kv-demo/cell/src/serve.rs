@@ -15,7 +15,7 @@ use kv_config::member_role::ROTATES_KEYS;
 use kv_config::resolve::Resolver;
 use kv_config::secret::{Secret, SecretError};
 use kv_config::server_options::ServerOptions;
-use kv_config::settings::Settings;
+use kv_config::settings::{Settings, with_follow_paths};
 use kv_config::signals;
 use kv_config::{Preset, Seed};
 use rumormill::{ConfigError, NameError, NodeName};
@@ -335,11 +335,12 @@ async fn start_server(
     // send it no token in clear.
     let https = settings.http_tls.as_ref().map(|_| (HTTP.to_owned(), format!("https://{http}")));
     let config = setup.settings.guest_config(settings.server.forwards_foreign());
+    let params = setup.settings.server_params(settings.server.tune(config))?;
     let node = NodeOptions {
         name: setup.name.as_deref().map(NodeName::new).transpose()?,
         bind: setup.bind,
         advertise: setup.advertise,
-        params: setup.settings.server_params(settings.server.tune(config))?,
+        params: with_follow_paths(params, settings.server.follow_paths)?,
         incarnation: None,
     };
     let tags = setup.settings.tags.iter().map(|tag| (tag.key.clone(), tag.value.clone()));
@@ -374,6 +375,8 @@ async fn stop(server: Server, http_port: HttpPort, redis: Option<RedisPort>, poo
 }
 
 /// Joins the pool of all datacentres, with the same gossip settings but the timing of the profile `wan`.
+///
+/// The pool carries no broadcasts, so `--follow-paths` does not apply to it.
 async fn join_wan(setup: &CellSetup, wan: &WanSetup, server: &Server) -> Result<Wan, CellError> {
     let mut settings = Settings { preset: Preset::Wan, ..setup.settings.clone() };
     // The label differs, so that a seed of a single datacentre given by mistake does not merge the clusters.

@@ -66,13 +66,25 @@ pub fn run(setup: &ChatSetup) -> Result<(), ChatError> {
 ///
 /// [`ChatError`]
 pub fn run_as_guest(setup: &ChatSetup, forwards_foreign: bool) -> Result<(), ChatError> {
+    run_with_params(
+        setup,
+        setup.settings.params_with(setup.settings.guest_config(forwards_foreign))?,
+    )
+}
+
+/// Like [`run`], with parameters of gossip that the caller has built from [`ChatSetup::settings`].
+///
+/// # Errors
+///
+/// [`ChatError`]
+pub fn run_with_params(setup: &ChatSetup, params: rumormill::Params) -> Result<(), ChatError> {
     let system = |what| move |source| ChatError::System { what, source };
     let (mut runtime, handle) = Runtime::new(Chat::default())?;
     let node = runtime.add(NodeOptions {
         name: setup.name.as_deref().map(NodeName::new).transpose()?,
         bind: setup.bind,
         advertise: None,
-        params: setup.settings.params_with(setup.settings.guest_config(forwards_foreign))?,
+        params,
         incarnation: None,
     })?;
     let tags = Tags { group: setup.group.clone(), order: setup.order };

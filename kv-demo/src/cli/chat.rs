@@ -11,10 +11,11 @@ use clap::builder::{
 use kv_chat::rough::Roughness;
 use kv_chat::{ChatError, ChatSetup};
 use kv_config::greeting::quoted;
-use kv_config::settings::Settings;
+use kv_config::settings::{Settings, with_follow_paths};
 use kv_config::terminal::tell;
 use kv_config::wire::{WireError, WireOptions};
 use kv_config::{Mode, Overrides, Preset, Seed, SeedAddr};
+use rumormill::{ConfigError, Params};
 use rumormill_group::driver::GROUP_LEN_MAX;
 use rumormill_group::multicast::Order;
 use rumormill_group::multicast::total::Way;
@@ -33,7 +34,7 @@ pub(crate) struct ChatArgs {
     order: Order,
     /// Store the lines and their order in a cell, through these HTTP addresses of its servers or of nodes. Members with
     /// the same cell and group chat with each other, and may join and leave at any time. No gossip is used
-    #[arg(long, visible_alias = "http", value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = super::cell::http_addr, conflicts_with_all = ["order", "join", "bind", "expect", "stay", "timeout", "delay", "drop", "profile", "label", "encrypt_key_file", "forward_foreign"])]
+    #[arg(long, visible_alias = "http", value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = super::cell::http_addr, conflicts_with_all = ["order", "join", "bind", "expect", "stay", "timeout", "delay", "drop", "profile", "label", "encrypt_key_file", "forward_foreign", "follow_paths"])]
     cell: Vec<SeedAddr>,
     /// Members to join, in the forms that `kv-demo node --join` takes. One is enough
     #[arg(long, value_name = "[NAME/]HOST[:PORT]|_SERVICE,...", value_parser = values::seeds)]
@@ -73,6 +74,10 @@ pub(crate) struct ChatArgs {
     /// Whether broadcasts of other memberlist programs are forwarded, as by `kv-demo node` [default: on]
     #[arg(long, value_name = "on|off", hide_possible_values = true, value_parser = kv_config::switch())]
     forward_foreign: Option<bool>,
+    /// Send broadcasts to a distant site through the sites that lie on its path, as `kv-demo node` does. This helps on
+    /// chains, rings and meshes of distant sites, and gains nothing on a LAN or in a cloud
+    #[arg(long)]
+    follow_paths: bool,
 }
 
 fn bind_addr(text: &str) -> Result<GossipAddr, String> {
@@ -162,7 +167,13 @@ impl ChatArgs {
             stays: self.stay,
             timeout: millis(self.timeout),
         };
-        Ok(kv_chat::run::run_as_guest(&setup, self.forward_foreign.unwrap_or(true))?)
+        let params = self.params(&setup.settings).map_err(ChatError::from)?;
+        Ok(kv_chat::run::run_with_params(&setup, params)?)
+    }
+
+    fn params(&self, settings: &Settings) -> Result<Params, ConfigError> {
+        let config = settings.guest_config(self.forward_foreign.unwrap_or(true));
+        with_follow_paths(settings.params_with(config)?, self.follow_paths)
     }
 
     /// Command for other members to join the group, without the address.
@@ -177,7 +188,8 @@ impl ChatArgs {
         ];
         let flags = flags.into_iter().flatten();
         let flags = flags.map(|(flag, value)| format!(" --{flag} {}", quoted(&value)));
-        format!("kv-demo chat{}", flags.collect::<String>())
+        let paths = if self.follow_paths { " --follow-paths" } else { "" };
+        format!("kv-demo chat{}{paths}", flags.collect::<String>())
     }
 }
 
@@ -195,7 +207,23 @@ fn default_bind(seeds: &[Seed]) -> SocketAddr {
 
 #[cfg(test)]
 mod tests {
+    use super::super::{Command, environment};
     use super::*;
+
+    #[test]
+    fn following_paths_reaches_the_member_and_its_invitation() {
+        let read = |flags: &str| {
+            let line = format!("kv-demo chat --group a {flags}");
+            environment::read(line.split_whitespace().map(Into::into).collect(), |_| None)
+        };
+        let settings = Settings::new(Preset::Lan, Mode::Matching, Overrides::default());
+        for (flags, is_on) in [("", false), ("--follow-paths", true)] {
+            let Command::Chat(args) = read(flags).unwrap().command else { panic!("a chat") };
+            assert_eq!(args.params(&settings).unwrap().extra().follow_paths, is_on);
+            assert_eq!(args.invitation().ends_with(" --follow-paths"), is_on);
+        }
+        assert!(read("--follow-paths --cell 127.0.0.1").is_err(), "a cell's chat uses no gossip");
+    }
 
     #[test]
     fn a_chat_listens_beyond_loopback_only_to_join_another_host() {

@@ -7,6 +7,7 @@
 //!
 //! This module spells all variables with `KV_DEMO_`. [`program::variable`] also finds them with `RUMORMILL_`.
 
+use std::collections::BTreeMap;
 use std::error::Error as _;
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
@@ -23,6 +24,7 @@ use kv_config::{
 
 use super::client::{ADDR, ClientSettings};
 use super::help::{self, brief, groups};
+use super::server::SettingName;
 use super::{Cli, Command as CliCommand};
 
 /// Commands that run a server.
@@ -99,6 +101,7 @@ pub(crate) fn read(
         flag.or_else(|| variable(&variable_name(long)))
     };
     let file = load_file(&parser, server, select)?;
+    let sources = name_sources(server, given, variable);
     let flags = missing_flags(server, given, variable, file.as_ref().map_or(&[], |it| &it.keys))?;
     // The flags go right after the subcommand, because a `--` may follow later.
     arguments.splice(2..2, flags);
@@ -109,7 +112,7 @@ pub(crate) fn read(
         CliCommand::Cell(cell) => &mut cell.server,
         _ => return Ok(cli),
     };
-    args.file = file;
+    (args.file, args.sources) = (file, sources);
     args.given = all.subcommand().map(|(_, all)| as_keys(server, all)).unwrap_or_default();
     Ok(cli)
 }
@@ -222,6 +225,24 @@ fn missing_flags(
         }
     }
     Ok(flags)
+}
+
+/// Names the settings that the command line or the environment gives, by the long names of their flags.
+fn name_sources(
+    server: &Command,
+    given: &ArgMatches,
+    variable: impl Fn(&str) -> Option<OsString>,
+) -> BTreeMap<String, SettingName> {
+    let source = |(flag, long): (&Arg, &str)| {
+        let name = match is_given(given, flag) {
+            true => SettingName::Flag(long.to_owned()),
+            false => {
+                variable(&variable_name(long)).map(|_| SettingName::Variable(long.to_owned()))?
+            }
+        };
+        Some((long.to_owned(), name))
+    };
+    settings(server).filter_map(source).collect()
 }
 
 fn is_given(given: &ArgMatches, flag: &Arg) -> bool {

@@ -22,6 +22,7 @@ use rumormill_coord::serve::Datacenter;
 
 use super::access::AccessArgs;
 use super::dns::DnsArgs;
+use super::follow_paths::{self, PathsWithoutRelays};
 use super::server::{RedisArgs, ServerArgs};
 use super::services::OfferArgs;
 use super::tls::{CellTlsArgs, HttpTlsArgs};
@@ -141,6 +142,8 @@ pub(crate) enum SetupError {
     Flag(#[from] IneffectiveSetting),
     #[error("{}: {error}", path.display())]
     Key { path: PathBuf, error: IneffectiveSetting },
+    #[error(transparent)]
+    Paths(#[from] PathsWithoutRelays),
     #[error(
         "--data-dir, --resp and --election need --mode classic or matching: those of the thesis are for experiments"
     )]
@@ -177,7 +180,11 @@ pub(crate) enum SetupError {
 impl SetupError {
     /// Whether only the command line is wrong, not a file that it names.
     pub(crate) const fn is_usage(&self) -> bool {
-        !matches!(self, Self::Wire(_) | Self::Tuning(_) | Self::Key { .. } | Self::Address(_))
+        match self {
+            Self::Paths(error) => error.is_usage,
+            Self::Wire(_) | Self::Tuning(_) | Self::Key { .. } | Self::Address(_) => false,
+            _ => true,
+        }
     }
 }
 
@@ -369,6 +376,7 @@ impl NodeArgs {
         let links = self.neighbor.first().map(|_| NEIGHBOR);
         let given = self.overrides.limited().chain(self.server.own.limited()).chain(links);
         settings::check(given, Source::Flags, &modes, all)?;
+        follow_paths::check(&self.server, settings, self.mode.or(file.mode).is_some())?;
         match &self.config {
             // If a flag selects another mode, the file is not checked: its settings are for its own mode.
             Some(path) if self.mode.is_none() => {
@@ -488,6 +496,7 @@ pub(crate) mod tests {
             "--name a --http [::1] --join a/b:1,_c._udp.d,::1 --dns-server ::1 --label blue",
             "--name M\u{fc}nchen --mode matching --neighbor 127.0.0.2 --zone b1 --profile wan --prune off",
             "--name a.b --mode thesis-classic --profile thesis --interval 1s --dedup on",
+            "--follow-paths --zone b1",
             "--data-dir /a --fsync no --election votes --expect 3 --dns ::1 --dns-ttl 5",
             "--resp 127.0.0.1 --cache --maxmemory 2mb --maxmemory-policy allkeys-lru",
         ] {
@@ -499,6 +508,7 @@ pub(crate) mod tests {
             std::fs::write(&path, &text).unwrap();
             let again = args(&format!("kv-demo node --config {} --name {name}", path.display()));
             assert_eq!(again.storage(), args(&line).storage(), "{text}");
+            assert_eq!(again.server.options, args(&line).server.options, "{text}");
             let again = again.setup().unwrap();
             assert_eq!(again.election.is_some(), first.election.is_some(), "{text}");
             assert_eq!(again.settings.config(), first.settings.config(), "{text}");

@@ -1,6 +1,8 @@
 //! Flags that `node` and `cell` share, and that each converts into its own setup. A new one that needs no conversion
 //! belongs in [`ServerOptions`].
 
+use std::collections::BTreeMap;
+use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
@@ -63,9 +65,68 @@ pub(super) struct ServerArgs {
     /// The flags that `--check` prints as keys, from all sources.
     #[arg(skip)]
     pub(super) given: Vec<FileFlag>,
+    /// The settings that the command line or the environment gives, by the long names of their flags.
+    #[arg(skip)]
+    pub(super) sources: BTreeMap<String, SettingName>,
+}
+
+/// The name under which the user has given a setting, which errors repeat.
+#[derive(Clone, Debug)]
+pub(super) enum SettingName {
+    /// A flag, by its long name without the dashes.
+    Flag(String),
+    /// An environment variable, by the long name of its flag.
+    Variable(String),
+    /// A key of the configuration file.
+    Key(String),
+}
+
+impl SettingName {
+    pub(super) const fn is_key(&self) -> bool {
+        matches!(self, Self::Key(_))
+    }
+
+    /// Returns the name that the setting with the flag `long` would have in the same source.
+    pub(super) fn sibling(&self, long: &str) -> Self {
+        match self {
+            Self::Flag(_) => Self::Flag(long.to_owned()),
+            Self::Variable(_) => Self::Variable(long.to_owned()),
+            Self::Key(_) => Self::Key(long.replace('-', "_")),
+        }
+    }
+
+    /// Formats the setting with a value, in the syntax of its source.
+    pub(super) fn with_value(&self, value: &str) -> String {
+        match self {
+            Self::Flag(_) => format!("{self} {value}"),
+            Self::Variable(_) => format!("{self}={value}"),
+            Self::Key(_) => format!("{self} = \"{value}\""),
+        }
+    }
+}
+
+impl fmt::Display for SettingName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Flag(long) => write!(f, "--{long}"),
+            Self::Variable(long) => f.write_str(&kv_config::program::variable_name(
+                &super::environment::variable_name(long),
+            )),
+            Self::Key(key) => f.write_str(key),
+        }
+    }
 }
 
 impl ServerArgs {
+    /// Returns the name under which the user has given the setting with the flag `long`. `key` is the setting's name
+    /// among the keys that the file's parser reads itself, instead of converting them to flags.
+    pub(super) fn name_setting(&self, long: &str, key: &str) -> SettingName {
+        let is_flag_in_file =
+            self.file.iter().flat_map(|file| &file.keys).any(|it| it.flag == long);
+        let key = if is_flag_in_file && long != "neighbor" { long } else { key };
+        self.sources.get(long).cloned().unwrap_or_else(|| SettingName::Key(key.replace('-', "_")))
+    }
+
     /// Formats the given flags as the table `[defaults]`.
     pub(super) fn given_as_table(&self) -> String {
         let keys: String = self.given.iter().map(|key| format!("{key}\n")).collect();

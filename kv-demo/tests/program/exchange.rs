@@ -49,3 +49,20 @@ fn acknowledged_writes_are_already_sent_to_other_nodes() {
         survivor.wait_value(&format!("last-{round}"), Some("1"));
     }
 }
+
+/// On loopback no region lies on the path to another, so a node that follows paths counts its pieces as fallen back.
+#[test]
+fn nodes_with_and_without_following_paths_exchange_their_writes() {
+    let dir = Dir::new("follow-paths");
+    let on = Node::start(&dir, "on", &["--follow-paths"]);
+    let off = Node::start(&dir, "off", &["--join", &on.join()]);
+    on.wait_live(2);
+    off.wait_live(2);
+    for (writer, reader, key) in [(&on, &off, "there"), (&off, &on, "back")] {
+        put(writer, &format!("/kv/{key}"), b"green");
+        reader.wait_value(key, Some("green"));
+    }
+    let fallen_back = |node| metric(node, "rumormill_pieces_off_paths_total ");
+    wait_for("a piece is counted", || (fallen_back(&on) > 0).then_some(()));
+    assert_eq!(fallen_back(&off), 0);
+}

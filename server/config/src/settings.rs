@@ -133,6 +133,18 @@ impl Settings {
     }
 }
 
+/// Sets whether a member with these parameters follows paths. [`Settings`] cannot hold this setting, because released
+/// programs construct it with a struct literal.
+///
+/// # Errors
+///
+/// [`ConfigError`] if the member is to follow paths, but does not use relays.
+pub fn with_follow_paths(params: Params, follows_paths: bool) -> Result<Params, ConfigError> {
+    let mut extra = params.extra().clone();
+    extra.follow_paths = follows_paths;
+    params.with(extra)
+}
+
 /// Default for compression. The original's programs compress, and so do the modes and the preset that
 /// reproduce them; other modes have the library's default.
 #[must_use]

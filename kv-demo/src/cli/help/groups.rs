@@ -10,7 +10,7 @@ pub(in crate::cli) const FLAG_GROUPS: [(&str, &str); 14] = [
     ("General", "config name check log leave-timeout"),
     (
         "Gossip",
-        "bind advertise join dns-server tag datacenter zone profile label compression forward-foreign",
+        "bind advertise join dns-server tag datacenter zone follow-paths profile label compression forward-foreign",
     ),
     ("Failure detection", "probe indirect suspicion membership"),
     ("Gossip encryption", "encrypt verify"),

@@ -9,7 +9,7 @@ use kv_config::keys::KeyFile;
 use kv_config::resolve::Resolver;
 use kv_config::secret::{Secret, SecretError};
 use kv_config::server_options::ServerOptions;
-use kv_config::settings::Settings;
+use kv_config::settings::{Settings, with_follow_paths};
 use kv_config::{LAN_OPEN, Seed, SeedAddr};
 use kv_store::{FullPolicy, Limits};
 use rumormill::{Config, ConfigError, Instant, MetaError, NameError, Node, Params};
@@ -60,7 +60,9 @@ impl NodeSetup {
         let config = server.tune(self.settings.guest_config(server.forwards_foreign()));
         let heal_interval = config.heal_interval.map(|interval| interval.min(HEAL_INTERVAL_MAX));
         let delegate_version = versions(config.delegate_version);
-        self.settings.server_params(Config { heal_interval, delegate_version, ..config })
+        let params =
+            self.settings.server_params(Config { heal_interval, delegate_version, ..config })?;
+        with_follow_paths(params, server.follow_paths)
     }
 
     /// Sets the node's tags, including the election tag.
