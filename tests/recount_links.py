@@ -123,10 +123,15 @@ def relays(context: Context) -> None:
     check_row(context, "relays")
 
 
+def paths(context: Context) -> None:
+    """The relays that follow paths, whose copies carry their subtrees."""
+    check_row(context, "paths")
+
+
 def pruned(context: Context) -> None:
     """The pruned trees with which the relays are compared, including their ids."""
     check_row(context, "pruned")
 
 
 if __name__ == "__main__":
-    main(quarters, relays, pruned)
+    main(quarters, relays, paths, pruned)

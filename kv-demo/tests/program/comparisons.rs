@@ -53,6 +53,18 @@ fn processes_load_the_same_links_as_simulated_nodes() {
     }
 }
 
+/// On a bus of six nodes, direct copies cross 9 to 15 links, depending on the origin. Along the paths they cross 5.
+#[test]
+fn processes_follow_paths_only_in_the_row_for_paths() {
+    let dir = Dir::new("compare-paths");
+    let flags = "--topology bus --nodes 6 --link-delay 40ms --interval 50ms --repeat 2 --broadcasts 6 \
+                 --rows relays,paths";
+    let comparison = compare(&dir, flags);
+    let [relays, paths] = &comparison.rows[..] else { panic!("{:?}", comparison.rows) };
+    // A busy machine distorts some round trips, and those pieces fall back to direct copies.
+    assert!(paths.crossings.mean < 0.85 * relays.crossings.mean, "{}", comparison.to_text(80));
+}
+
 #[test]
 #[ignore = "takes a minute on a quiet machine, and random targets can differ by chance"]
 fn the_command_without_flags_agrees_with_virtual_time() {
@@ -87,7 +99,7 @@ fn a_file_gives_the_delays_and_the_names_of_nodes() {
         "{}",
         comparison.conditions()
     );
-    assert_eq!(comparison.rows.len(), 8);
+    assert_eq!(comparison.rows.len(), 9);
     // The slow link is on no shortest path, until another link fails.
     let slow = comparison.network.links.iter().position(|link| link.delay_ms > 20.0).unwrap();
     assert!(comparison.rows.iter().all(|figures| figures.link_copies[slow] < 1e-9));

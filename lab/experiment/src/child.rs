@@ -18,6 +18,16 @@ use crate::trace::{TraceFileError, TraceWriter};
 ///
 /// Reason for a failure, in one line.
 pub fn run(job: &Job, bind: IpAddr, dir: &Path) -> Result<(), Box<dyn Error>> {
+    run_with_paths(job, bind, dir, false)
+}
+
+/// Like [`run`], with the choice of whether a node follows paths.
+pub(crate) fn run_with_paths(
+    job: &Job,
+    bind: IpAddr,
+    dir: &Path,
+    follows_paths: bool,
+) -> Result<(), Box<dyn Error>> {
     match job.task {
         Task::Flood => Ok(flood::run_node(bind)?),
         Task::Node { mode, preset, overrides, trace_format } => {
@@ -25,7 +35,7 @@ pub fn run(job: &Job, bind: IpAddr, dir: &Path) -> Result<(), Box<dyn Error>> {
             let file = File::create(&path).map_err(|source| TraceFileError { path, source })?;
             let trace = TraceWriter::new(file, trace_format);
             let settings = Settings::new(preset, mode, overrides.obeyed_by(mode));
-            Ok(subject::run(&job.name(), bind, settings, trace)?)
+            Ok(subject::run(&job.name(), bind, settings, follows_paths, trace)?)
         }
     }
 }

@@ -6,7 +6,7 @@ use std::io::{self, BufRead as _};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use kv_config::settings::Settings;
+use kv_config::settings::{Settings, with_follow_paths};
 use kv_node_shared::{Arrival, CHANNEL, Observer as _, Wall, wall, wall_before};
 use rumormill::{ConfigError, Datagram, Event, EventKind, Instant, Node, Params};
 use rumormill_mio::{App, Ctl, Handle, HandleError, NodeKey, NodeOptions, Runtime, StartError};
@@ -49,13 +49,14 @@ pub fn run(
     label: &str,
     bind: IpAddr,
     settings: Settings,
+    follows_paths: bool,
     trace: TraceWriter<File>,
 ) -> Result<(), SubjectError> {
     let (params, mut peer) =
         (Phase::Silent.params(&settings)?, Peer::new(settings.mode, Some(trace)));
     // Without probes, as in a comparison, every datagram is a cost of the broadcasts.
     peer.recorder.records_overhead = settings.overrides.probe_interval_ms == Some(PROBES_OFF_MS);
-    let (mut runtime, handle) = Runtime::new(Subject::new(settings, peer))?;
+    let (mut runtime, handle) = Runtime::new(Subject::new(settings, follows_paths, peer))?;
     let bind = SocketAddr::new(bind, 0);
     let (name, advertise, incarnation) = (None, None, None);
     let key = runtime.add(NodeOptions { name, bind, advertise, params, incarnation })?;
@@ -77,6 +78,7 @@ pub fn run(
 struct Subject {
     key: Option<NodeKey>,
     settings: Settings,
+    follows_paths: bool,
     peer: Peer<File>,
     barrier: BarrierState,
     live_reported: usize,
@@ -97,16 +99,25 @@ enum BarrierState {
 }
 
 impl Subject {
-    const fn new(settings: Settings, peer: Peer<File>) -> Self {
+    const fn new(settings: Settings, follows_paths: bool, peer: Peer<File>) -> Self {
         Self {
             key: None,
             settings,
+            follows_paths,
             peer,
             barrier: BarrierState::Ahead,
             live_reported: 0,
             infected: Vec::new(),
             report_at: Instant::ZERO,
         }
+    }
+
+    /// Builds the parameters of a phase. A silent node has no gossip ticks and thus no relays, so it cannot follow paths.
+    fn params(&self, phase: Phase) -> Result<Params, ConfigError> {
+        with_follow_paths(
+            phase.params(&self.settings)?,
+            self.follows_paths && phase != Phase::Silent,
+        )
     }
 
     fn obey(&mut self, ctl: &mut Ctl<'_>, key: NodeKey, order: NodeCommand) {
@@ -118,19 +129,19 @@ impl Subject {
             }
             NodeCommand::Start { neighbors, seed, push_pull_ms, retransmit_mult } => {
                 self.settings.neighbors = neighbors;
-                set_params(ctl, key, Phase::Advertising.params(&self.settings));
+                set_params(ctl, key, self.params(Phase::Advertising));
                 // The capabilities depend on the neighbours, which were unknown when the node was created. Setting the
                 // meta writes the node's record again, and nobody has seen the first one.
                 let advertised = ctl.call(key, |node, now| node.set_meta(now, &[]));
                 advertised.expect("an empty meta fits, and the node has not left");
-                set_params(ctl, key, Phase::Silent.params(&self.settings));
+                set_params(ctl, key, self.params(Phase::Silent));
                 let joining = Phase::Joining { push_pull_ms, retransmit_mult };
-                set_params(ctl, key, joining.params(&self.settings));
+                set_params(ctl, key, self.params(joining));
                 let seeds: Vec<SocketAddr> = seed.into_iter().collect();
                 ctl.call(key, |node, now| node.join(now, &seeds));
             }
             NodeCommand::Settle => {
-                set_params(ctl, key, Phase::Running.params(&self.settings));
+                set_params(ctl, key, self.params(Phase::Running));
                 self.barrier = BarrierState::Settling;
             }
             NodeCommand::Write { key: name, value } => self.write(ctl, key, &name, value),

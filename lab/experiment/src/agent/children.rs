@@ -58,6 +58,8 @@ struct ChildProcess {
 pub(crate) struct Children<E> {
     program: PathBuf,
     dir: PathBuf,
+    /// Flags that every child gets after the arguments of its job.
+    flags: &'static [&'static str],
     generation: u64,
     processes: BTreeMap<usize, ChildProcess>,
     events: Sender<E>,
@@ -69,7 +71,14 @@ impl<E: From<ChildEvent> + Send + 'static> Children<E> {
     /// goes to `events` and carries the `generation`.
     pub(crate) fn new(program: &Path, dir: &Path, generation: u64, events: Sender<E>) -> Self {
         let (program, dir) = (program.to_owned(), dir.to_owned());
-        Self { program, dir, generation, processes: BTreeMap::new(), events, clock: Clock::start() }
+        let (processes, clock) = (BTreeMap::new(), Clock::start());
+        Self { program, dir, flags: &[], generation, processes, events, clock }
+    }
+
+    /// Passes these flags to every child that is started from now on.
+    pub(crate) const fn with_flags(mut self, flags: &'static [&'static str]) -> Self {
+        self.flags = flags;
+        self
     }
 
     /// Returns whether a child with this index exists.
@@ -84,7 +93,9 @@ impl<E: From<ChildEvent> + Send + 'static> Children<E> {
     /// Error of the operating system.
     pub(crate) fn spawn(&mut self, index: usize, job: &Job, bind: IpAddr) -> io::Result<()> {
         let errors = self.dir.join(format!("{}.err", job.name()));
-        let mut process = start(&self.program, &job.arguments(bind, &self.dir), &errors)?;
+        let mut arguments = job.arguments(bind, &self.dir);
+        arguments.extend(self.flags.iter().map(Into::into));
+        let mut process = start(&self.program, &arguments, &errors)?;
         if let Some(stdout) = process.stdout.take() {
             self.listen(index, stdout, errors.clone());
         }

@@ -16,12 +16,15 @@ pub struct ChildArgs {
     /// Directory for output files
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
+    /// Let the node follow paths
+    #[arg(long)]
+    follow_paths: bool,
     /// Task of the process
     job: Job,
 }
 
 impl ChildArgs {
     pub(super) fn run(&self) -> Outcome {
-        crate::child::run(&self.job, self.bind, &self.dir)
+        crate::child::run_with_paths(&self.job, self.bind, &self.dir, self.follow_paths)
     }
 }

@@ -62,8 +62,8 @@ pub struct CompareArgs {
     /// one
     #[arg(long, value_name = "A,B", value_parser = link_ends, conflicts_with = "fail_node")]
     fail_link: Option<(String, String)>,
-    /// Rows to measure, separated by commas [default: all, but repaired only if something fails, and relays only
-    /// up to 64 nodes and paths of 1s]
+    /// Rows to measure, separated by commas [default: all, but repaired only if something fails, and relays and
+    /// paths only up to 64 nodes and a delay of 1s between two nodes]
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     rows: Vec<Row>,
     /// Number of runs for each row, each with new nodes and another random overlay. More runs narrow the

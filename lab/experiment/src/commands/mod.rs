@@ -50,8 +50,8 @@ pub enum LabCommand {
     ///
     /// Datagrams follow the shortest path through a network whose links have delays. The rows of the table
     /// cross whom a node sends to (random members, a random overlay, its physical neighbours) with when it
-    /// sends (at ticks, at once), and then add pruning. The last row has the relays that members use without
-    /// configured neighbours. Each row has the time until the last node is reached, and the number of links
+    /// sends (at ticks, at once), and then add pruning. The last two rows have the relays that members use without
+    /// configured neighbours, by default and with --follow-paths. Each row has the time until the last node is reached, and the number of links
     /// that the copies cross. Without flags, 16 processes form a hypercube with links of 10 ms, and this takes
     /// about two minutes.
     ///

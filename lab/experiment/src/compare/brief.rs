@@ -8,7 +8,7 @@ use crate::prose::wrap;
 use crate::summary::estimate::ROUNDING;
 
 /// Maximum number of verdicts below the table.
-const VERDICTS_MAX: usize = 4;
+const VERDICTS_MAX: usize = 5;
 /// Number of lines that a standard terminal has above the page's path and the next prompt.
 const LINES_MAX: usize = HEIGHT - 2;
 
@@ -42,7 +42,7 @@ impl Comparison {
     }
 
     /// Selects one pair for each effect, whatever its result. If all rows were measured, the pairs lead step by step
-    /// from classic gossip to relays.
+    /// from classic gossip to relays and paths.
     fn main_gains(&self) -> Vec<&Gain> {
         let effects = self.gains.chunk_by(|a, b| a.effect == b.effect);
         let mut gains: Vec<&Gain> = effects
@@ -51,7 +51,7 @@ impl Comparison {
                 _ => pairs.last(),
             })
             .collect();
-        // Repair is the fifth effect, and after a failure it matters more than the timing.
+        // Repair is the sixth effect, and after a failure it matters more than the timing.
         if gains.len() > VERDICTS_MAX {
             gains.retain(|gain| gain.effect != Effect::AtOnce);
         }
@@ -60,7 +60,7 @@ impl Comparison {
 
     /// Returns the legend's warnings in short, because the table would mislead without them.
     fn caveats(&self) -> Option<String> {
-        let misses = self.miss_remark();
+        let (misses, omission) = (self.miss_remark(), self.omission_remark());
         let caveats = [
             (self.setup.repeats < TRUSTED_RUNS_MIN).then_some("So few runs can miss rare events."),
             misses.as_deref().map(|remark| match remark.len() <= WIDTH {
@@ -69,7 +69,7 @@ impl Comparison {
                 false => "Some broadcasts missed a node.",
             }),
             self.machine_remark().and(Some("The times include this machine's own delays.")),
-            self.omission_remark(),
+            omission.as_deref(),
         ];
         let caveats: Vec<&str> = caveats.into_iter().flatten().collect();
         (!caveats.is_empty()).then(|| caveats.join(" "))
@@ -84,6 +84,7 @@ fn verdict(gain: &Gain) -> String {
         Effect::Pruning => "Pruning vs no pruning".to_owned(),
         Effect::Repair => "Repair vs pruning alone".to_owned(),
         Effect::Relays => format!("Relays vs {}", gain.rival()),
+        Effect::Paths => format!("Paths vs {}", gain.rival()),
     };
     if gain.time_ms.verdict == Verdict::NotComparable {
         let Difference { before, after, .. } = gain.reached_percent;

@@ -8,7 +8,7 @@ use super::row::Row;
 use crate::summary::estimate::{Better, Difference, Estimate, REACH_TOLERANCE, Verdict};
 
 /// The pairs of rows that differ in one effect, the row without the effect first.
-const CONTRASTS: [(Effect, Row, Row); 11] = [
+const CONTRASTS: [(Effect, Row, Row); 12] = [
     (Effect::Matching, Row::MembersTicks, Row::NeighboursTicks),
     (Effect::Matching, Row::MembersAtOnce, Row::NeighboursAtOnce),
     (Effect::Matching, Row::OverlayTicks, Row::NeighboursTicks),
@@ -20,6 +20,7 @@ const CONTRASTS: [(Effect, Row, Row); 11] = [
     (Effect::Relays, Row::MembersTicks, Row::Relays),
     (Effect::Relays, Row::Pruned, Row::Relays),
     (Effect::Relays, Row::Repaired, Row::Relays),
+    (Effect::Paths, Row::Relays, Row::Paths),
 ];
 
 /// The means over the measured broadcasts of one run. [`RowFigures`] describes the fields.

@@ -3,7 +3,8 @@
 //! Take the bus A – B – C – D. If A sends a copy to the random member D, the copy crosses three links and takes three
 //! times a link's delay. If A sends the copy to its neighbour B, it crosses one link, but B and C must pass it on, and
 //! each may wait for its tick first. The comparison measures both sides of this trade, in [rows](Row) that differ in one
-//! thing at a time. One more row measures the relays that members use if nobody configures their neighbours.
+//! thing at a time. Two more rows measure the relays that members use if nobody configures their neighbours, without and
+//! with `follow_paths`.
 //!
 //! | file | contents |
 //! |---|---|

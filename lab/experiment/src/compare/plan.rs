@@ -49,8 +49,8 @@ pub struct Plan {
     pub graph: Graph,
     /// Delay of every link. `None`: the delays in the network's file if it has any, else 10 ms.
     pub link_delay: Option<Duration>,
-    /// Rows to measure. Empty: all rows, but [`Row::Repaired`] only if something fails, and [`Row::Relays`] only if
-    /// the network is not [too large](Omission::Expensive).
+    /// Rows to measure. Empty: all rows, but [`Row::Repaired`] only if something fails, and [`Row::Relays`] and
+    /// [`Row::Paths`] only if the network is not [too large](Omission::Expensive).
     pub rows: Vec<Row>,
 }
 
@@ -85,7 +85,7 @@ impl Testbed {
         let is_large = graph.nodes() > RELAY_NODES_MAX || intact_routes.diameter > RELAY_DELAY_MAX;
         let relays_omitted = (rows.is_empty() && is_large).then_some(Omission::Expensive);
         let is_wanted = |row: &Row| match rows.is_empty() {
-            true if *row == Row::Relays => !is_large,
+            true if row.uses_relays() => !is_large,
             true => *row != Row::Repaired || setup.failure.is_some(),
             false => rows.contains(row),
         };
@@ -267,10 +267,14 @@ impl<'a> RunSpec<'a> {
         if self.row.targets() == Targets::Members { Mode::Classic } else { Mode::Matching }
     }
 
+    pub(super) fn follows_paths(&self) -> bool {
+        self.row == Row::Paths
+    }
+
     /// Returns the links that a node is configured with. Nodes that send to random members or to relays have none.
     pub(super) fn links(&self, node: usize) -> &[usize] {
         match self.row.targets() {
-            Targets::Members | Targets::Relays => &[],
+            Targets::Members | Targets::Relays | Targets::Paths => &[],
             Targets::Overlay | Targets::Neighbours => &self.neighbors[node],
         }
     }
@@ -280,7 +284,7 @@ impl<'a> RunSpec<'a> {
     /// A flood goes to all neighbours, so in every row a node's fanout is its number of links. Piggybacking, ring links,
     /// repair and push/pulls would each carry broadcasts past the targets of the row. Probes are off because a long
     /// path exceeds their timeout, and false suspicions would then remove links. Relays choose their own
-    /// targets and cut long payloads into pieces, so their row keeps the defaults of the route.
+    /// targets and cut long payloads into pieces, so their rows keep the defaults of the route.
     pub(super) fn overrides(&self, node: usize) -> Overrides {
         let Setup { interval_ms, payload_bytes, .. } = self.testbed.setup;
         let usual_size = kv_config::settings::preset_config(PRESET).packet_size_max;
@@ -291,7 +295,7 @@ impl<'a> RunSpec<'a> {
             probe_interval_ms: Some(PROBES_OFF_MS),
             ..Overrides::default()
         };
-        if self.row == Row::Relays {
+        if self.row.uses_relays() {
             return shared;
         }
         let overrides = Overrides {

@@ -12,7 +12,6 @@ use super::error::RunFailure;
 use super::log::RunLog;
 use super::network::Routes;
 use super::plan::{KEY, PRESET, RunSpec};
-use super::row::Row;
 use super::script::Nodes;
 use crate::agent::job::{Job, Task, trace_path};
 use crate::control::{DELAYS_MAX, NodeCommand, NodeReport};
@@ -86,11 +85,13 @@ impl<'a> ProcessNodes<'a> {
             let trace_format = TraceFormat::Json;
             Job { number, task: Task::Node { mode, preset: PRESET, overrides, trace_format } }
         };
-        let mut cluster = Cluster::spawn(hosts, dir, (0..size).zip(1..).map(job).collect())?;
+        let jobs = (0..size).zip(1..).map(job).collect();
+        let flags: &[&str] = if spec.follows_paths() { &["--follow-paths"] } else { &[] };
+        let mut cluster = Cluster::spawn_with_flags(hosts, dir, jobs, flags)?;
         let addrs = cluster.bound()?;
         let tally = Tally { members: vec![1; size], ..Tally::default() };
         let mut nodes = Self { spec, cluster, dir, addrs, clock: Clock::start(), tally };
-        if spec.row == Row::Relays {
+        if spec.row.uses_relays() {
             nodes.set_delays(&spec.testbed.intact_routes);
         }
         for index in 0..size {

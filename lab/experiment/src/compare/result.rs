@@ -29,9 +29,12 @@ pub struct Comparison {
     /// The reason why [`Row::Relays`] is missing, although the user did not exclude it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub relays_omitted: Option<Omission>,
+    /// The reason why [`Row::Paths`] is missing, although the user did not exclude it. `None` in the files of earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paths_omitted: Option<Omission>,
 }
 
-/// Reason why a comparison has no figures for relays.
+/// Reason why a comparison has no figures for a row that uses relays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -158,6 +161,8 @@ pub enum Effect {
     Repair,
     /// Replacing the whole route with relays, which changes more than one thing.
     Relays,
+    /// Letting the relays follow each origin's shortest-path tree.
+    Paths,
 }
 
 /// What one [`Effect`] gained: the differences between the row without the effect and the row with it.

@@ -27,6 +27,8 @@ pub enum Row {
     Repaired,
     /// Relays, which mode matching uses if no neighbours are configured.
     Relays,
+    /// Relays with --follow-paths, which reach a distant region through the regions on its path.
+    Paths,
 }
 
 /// The nodes to which a node sends its copies.
@@ -40,11 +42,13 @@ pub enum Targets {
     Neighbours,
     /// Members that the relay route chooses by their round trips, without knowing the links.
     Relays,
+    /// The next regions on the origin's shortest-path tree, which the origin derives from round trips.
+    Paths,
 }
 
 impl Row {
     /// All rows, in the order of the table.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::MembersTicks,
         Self::OverlayTicks,
         Self::NeighboursTicks,
@@ -54,6 +58,7 @@ impl Row {
         Self::Pruned,
         Self::Repaired,
         Self::Relays,
+        Self::Paths,
     ];
 
     /// Returns the nodes to which a node of this row sends.
@@ -63,6 +68,7 @@ impl Row {
             Self::MembersTicks | Self::MembersAtOnce => Targets::Members,
             Self::OverlayTicks | Self::OverlayAtOnce => Targets::Overlay,
             Self::Relays => Targets::Relays,
+            Self::Paths => Targets::Paths,
             Self::NeighboursTicks | Self::NeighboursAtOnce | Self::Pruned | Self::Repaired => {
                 Targets::Neighbours
             }
@@ -81,10 +87,15 @@ impl Row {
         matches!(self, Self::Pruned | Self::Repaired)
     }
 
+    /// Returns whether the nodes use the relay route, with or without following paths.
+    pub(crate) const fn uses_relays(self) -> bool {
+        matches!(self, Self::Relays | Self::Paths)
+    }
+
     /// Returns whether the nodes learn their routes, and then send each copy once. Such a row needs a warm-up, and sends
     /// control messages in place of repeats.
     pub(crate) const fn learns_routes(self) -> bool {
-        self.has_trees() || matches!(self, Self::Relays)
+        self.has_trees() || self.uses_relays()
     }
 
     /// Returns the words for when and how a node of this row sends, as the table has them.
@@ -118,6 +129,7 @@ impl fmt::Display for Targets {
             Self::Overlay => "random overlay",
             Self::Neighbours => "neighbours",
             Self::Relays => "relays",
+            Self::Paths => "paths",
         })
     }
 }

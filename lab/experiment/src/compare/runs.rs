@@ -36,8 +36,8 @@ impl Testbed {
     ) -> Result<Comparison, CompareError> {
         let of_repeat = |repeat| self.rows.iter().map(move |&row| (row, repeat));
         let ids: Vec<RunId> = (0..self.setup.repeats).flat_map(of_repeat).collect();
-        // Processes mostly sleep, so the rows of a repeat run side by side, under the same load of the machine. They
-        // start together, because starting processes would disturb the times of a cluster that already measures.
+        // Processes mostly sleep, so as many rows as possible run side by side, under the same load of the machine.
+        // They start together, because starting processes would disturb the times of a cluster that already measures.
         let (batch_len, workers) = match self.setup.runtime {
             Runtime::Udp => {
                 let clusters = (PROCESSES_MAX / self.nodes()).min(self.rows.len());
@@ -49,13 +49,14 @@ impl Testbed {
             }
         };
         // Relays that overload the links must not cost the user the other rows.
-        let is_overloaded = AtomicBool::new(false);
-        let is_dropped = |row| row == Row::Relays && is_overloaded.load(Ordering::SeqCst);
+        let has_other_rows = self.rows.iter().any(|row| !row.uses_relays());
+        let overloaded = Row::ALL.map(|_| AtomicBool::new(false));
+        let is_dropped = |row: Row| overloaded[row as usize].load(Ordering::SeqCst);
         let run = |id: RunId| {
             if !is_dropped(id.0) {
                 match self.run(id, program, progress) {
-                    Err(RunFailure::Overloaded) if self.rows.len() > 1 => {
-                        is_overloaded.store(true, Ordering::SeqCst);
+                    Err(RunFailure::Overloaded) if has_other_rows => {
+                        overloaded[id.0 as usize].store(true, Ordering::SeqCst);
                     }
                     result => return result,
                 }
@@ -73,15 +74,16 @@ impl Testbed {
             runs: runs.iter().map(|(_, means)| means.clone()).collect(),
         };
         let rows: Vec<RowRuns> = runs.chunk_by(|(a, _), (b, _)| a.0 == b.0).map(of_row).collect();
+        let omission =
+            |row| is_dropped(row).then_some(Omission::Overloaded).or(self.relays_omitted);
         Ok(Comparison {
             format: FORMAT_VERSION,
             setup: self.setup,
             network: self.network.to_map(&self.intact_routes),
             rows: rows.iter().map(RowRuns::figures).collect(),
             gains: gains(&rows),
-            relays_omitted: is_dropped(Row::Relays)
-                .then_some(Omission::Overloaded)
-                .or(self.relays_omitted),
+            relays_omitted: omission(Row::Relays),
+            paths_omitted: omission(Row::Paths),
         })
     }
 

@@ -11,7 +11,6 @@ use rumormill_sim::chance::{Chance, Part};
 use super::error::RunFailure;
 use super::log::RunLog;
 use super::plan::RunSpec;
-use super::row::Row;
 
 /// Time between two looks at the number of receivers.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -55,7 +54,7 @@ pub(super) fn run(
         wait_for_receivers(&mut nodes, testbed.nodes() - 1, timeout)?;
         wait_for_copies(&mut nodes, POLL_INTERVAL)?;
         // The acks of the first broadcast reveal distant members, which starts the election.
-        if number == 0 && spec.row == Row::Relays {
+        if number == 0 && spec.row.uses_relays() {
             nodes.pass(election_time(spec))?;
         }
     }

@@ -7,7 +7,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use kv_config::settings::Settings;
+use kv_config::settings::{Settings, with_follow_paths};
 use rumormill::{Config, Event, EventKind, Instant, Node, Params};
 use rumormill_sim::{Network, ProcessId, Ratio, Silent, Spawn, Tracer, Watch, World};
 
@@ -15,7 +15,6 @@ use super::error::RunFailure;
 use super::log::RunLog;
 use super::network::Flow;
 use super::plan::{KEY, PRESET, RunSpec};
-use super::row::Row;
 use super::script::Nodes;
 use super::wires::{Packet, Wires};
 use crate::experiment::{ClusterError, is_interrupted};
@@ -90,6 +89,7 @@ impl<'a> Simulation<'a> {
             settings.neighbors = spec.links(index).iter().map(|&end| addrs[end]).collect();
             let params =
                 settings.params_with(Config { seen_for: SEEN_FOR, ..running_config(&settings) })?;
+            let params = with_follow_paths(params, spec.follows_paths())?;
             spawns.push((Spawn::numbered(index, params), Silent));
         }
         let active_at = vec![Instant::ZERO; addrs.len()];
@@ -141,7 +141,7 @@ impl Nodes for Simulation<'_> {
             if is_interrupted() {
                 return Err(ClusterError::Interrupted.into());
             }
-            if self.spec.row == Row::Relays && self.wires.longest_wait > RELAY_WAIT_MAX {
+            if self.spec.row.uses_relays() && self.wires.longest_wait > RELAY_WAIT_MAX {
                 return Err(RunFailure::Overloaded);
             }
             self.pause_idle_nodes();

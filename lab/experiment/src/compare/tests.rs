@@ -51,7 +51,7 @@ fn check_brief_text(comparison: &Comparison, phrases: &[&str]) {
     assert!(text.lines().count() <= 22, "{text}");
     assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
     assert!(text.contains(comparison.sheet().to_text(80).trim_end()), "{text}");
-    assert!(text.matches(" vs ").count() <= 4, "{text}");
+    assert!(text.matches(" vs ").count() <= 5, "{text}");
     for phrase in phrases {
         assert!(text.replace('\n', " ").contains(phrase), "{phrase}\n{text}");
     }
@@ -64,7 +64,7 @@ fn check_crossings(topology: Topology, distance: f64) {
     const COPIES: f64 = NODES * 8.0;
     let rows = Row::ALL.into_iter().filter(|row| row.targets() != Targets::Overlay).collect();
     let mut fixed = Plan { rows, ..plan(topology, 16) };
-    fixed.rows.retain(|&row| row != Row::Repaired && row != Row::Relays);
+    fixed.rows.retain(|&row| row != Row::Repaired && !row.uses_relays());
     // One overlay has only 15 to 32 links, so the mean needs many overlays.
     let mut overlays =
         Plan { rows: vec![Row::OverlayTicks, Row::OverlayAtOnce], ..plan(topology, 16) };
@@ -74,7 +74,9 @@ fn check_crossings(topology: Topology, distance: f64) {
         let copies = if figures.row == Row::Pruned { NODES - 1.0 } else { COPIES };
         let (percent, per_copy) = match figures.row.targets() {
             Targets::Neighbours => (0.0, 1.0),
-            Targets::Members | Targets::Overlay | Targets::Relays => (3.0, distance),
+            Targets::Members | Targets::Overlay | Targets::Relays | Targets::Paths => {
+                (3.0, distance)
+            }
         };
         assert_within(percent, figures.copies.mean, copies, &what);
         assert_within(percent, figures.crossings.mean, copies * per_copy, &what);
@@ -148,7 +150,8 @@ fn on_a_hypercube_each_effect_gains_what_it_should() {
             "Neighbours vs random members, at ticks: ",
             "At once vs at ticks, to neighbours: 87 % less time, equal crossings.",
             "88 % fewer crossings. Relays vs neighbours with pruning: ",
-            "113 % more crossings. So few runs",
+            "113 % more crossings. Paths vs default relays: ",
+            "equal time, 53 % fewer crossings. So few runs",
         ],
     );
     let text = comparison.to_text(80);
@@ -283,6 +286,36 @@ fn all_pieces_of_a_relayed_payload_count_as_bytes_of_one_copy() {
     assert!((15_000.0..17_500.0).contains(&relays.bytes.mean), "{relays:?}");
 }
 
+fn paths_plan(topology: Topology, nodes: usize) -> Plan {
+    Plan { rows: vec![Row::Relays, Row::Paths], ..plan(topology, nodes) }
+}
+
+#[test]
+fn paths_cross_each_link_about_once_and_are_as_fast_as_relays() {
+    for topology in [Topology::Hypercube, Topology::Ring, Topology::Bus] {
+        let comparison = run(paths_plan(topology, 16));
+        let [relays, paths] = &comparison.rows[..] else { panic!("{:?}", comparison.rows) };
+        assert_within(0.0, paths.reached_percent.mean, 100.0, "reached nodes");
+        assert!(paths.crossings.mean <= 18.0, "{topology}: {}", paths.crossings);
+        assert!(relays.crossings.mean >= 30.0, "{topology}: {}", relays.crossings);
+        let (time, usual_time) = (paths.time_ms, relays.time_ms);
+        assert!(time.mean <= 1.05 * usual_time.mean, "{topology}: {time} and {usual_time} ms");
+    }
+}
+
+#[test]
+fn paths_claim_no_gain_on_a_lan_or_where_every_path_is_direct() {
+    let lan =
+        Plan { link_delay: Some(Duration::from_micros(100)), ..paths_plan(Topology::Ring, 8) };
+    for plan in [lan, paths_plan(Topology::Full, 8)] {
+        let comparison = run(plan);
+        check_brief_text(&comparison, &["Paths vs default relays: equal time, equal crossings."]);
+        let text = comparison.to_text(1_000);
+        assert!(text.contains("Instead of default relays: equal time"), "{text}");
+        assert!(!text.contains("saves"), "{text}");
+    }
+}
+
 #[test]
 fn a_missing_row_of_relays_has_a_reason() {
     let large = Testbed::new(plan(Topology::Hypercube, 128)).unwrap();
@@ -294,6 +327,10 @@ fn a_missing_row_of_relays_has_a_reason() {
     assert_eq!(comparison.rows.len(), 1);
     check_brief_text(&comparison, &["8 kbit/s", "Relays lose here"]);
     assert!(comparison.legend().contains("Relays lose here"));
+    let mut both =
+        Plan { rows: vec![Row::Pruned, Row::Relays, Row::Paths], ..relay_plan(Topology::Bus, 32) };
+    both.setup.link_bits_per_second = Some(8_000);
+    check_brief_text(&run(both), &["Relays and paths lose here"]);
 }
 
 #[test]

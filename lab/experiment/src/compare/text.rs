@@ -118,8 +118,8 @@ impl Comparison {
         let nodes = self.network.nodes.len();
         let copies = copies_per_node(nodes, self.fanouts().into_iter().max()?);
         Some(format!(
-            " Except with relays, a node's fanout is its number of links ({fanout}), and it sends {copies} copies unless \
-             it prunes. Classic gossip would have a fanout of {} and send {} copies.",
+            " Except with relays and paths, a node's fanout is its number of links ({fanout}), and it sends {copies} copies \
+             unless it prunes. Classic gossip would have a fanout of {} and send {} copies.",
             preset_config(PRESET).gossip_fanout,
             copies_per_node(nodes, 1)
         ))
@@ -205,15 +205,20 @@ impl Comparison {
         )
     }
 
-    /// Says why the row for relays is missing.
-    pub(crate) fn omission_remark(&self) -> Option<&'static str> {
-        Some(match self.relays_omitted? {
-            Omission::Expensive => {
-                "Relays take long to measure on this network: pass --rows pruned,relays to see them."
-            }
-            Omission::Overloaded => {
-                "Relays lose here, and have no row: they overloaded a link until its queue exceeded a minute."
-            }
+    /// Says why the rows for relays or paths are missing.
+    pub(crate) fn omission_remark(&self) -> Option<String> {
+        let subject = match (self.relays_omitted, self.paths_omitted) {
+            (Some(_), Some(_)) => "Relays and paths",
+            (Some(_), None) => "Relays",
+            (None, _) => "Paths",
+        };
+        Some(match self.relays_omitted.or(self.paths_omitted)? {
+            Omission::Expensive => format!(
+                "{subject} take long to measure on this network: pass --rows pruned,relays,paths to see them."
+            ),
+            Omission::Overloaded => format!(
+                "{subject} lose here, and have no row: they overloaded a link until its queue exceeded a minute."
+            ),
         })
     }
 
@@ -251,7 +256,7 @@ impl Comparison {
             Effect::Matching => {
                 format!("Instead of {}, {}", gain.before.targets(), gain.after.timing())
             }
-            Effect::Relays => format!("Instead of {}", gain.rival()),
+            Effect::Relays | Effect::Paths => format!("Instead of {}", gain.rival()),
             Effect::AtOnce | Effect::Pruning | Effect::Repair => {
                 format!("With {}", gain.after.targets())
             }
@@ -274,9 +279,9 @@ impl Comparison {
                 kilobytes(figures.control_bytes.mean)
             )
         });
-        let totals = gain.totals.filter(|it| {
-            gain.effect == Effect::Relays && it.bytes.verdict != Verdict::NotComparable
-        });
+        let totals = gain
+            .totals
+            .filter(|it| gain.after.uses_relays() && it.bytes.verdict != Verdict::NotComparable);
         let totals = totals.map(|Totals { crossings, bytes }| {
             format!(
                 " Counting acks, ids and pings too: {}; {}.",
@@ -315,6 +320,9 @@ fn heading(effect: Effect) -> String {
         Effect::Relays => {
             "Relays: the default route, which needs no configured neighbours".to_owned()
         }
+        Effect::Paths => format!(
+            "Paths: relays with --follow-paths, warmed by {WARM_UP_BROADCASTS} broadcasts per origin"
+        ),
     }
 }
 
@@ -370,11 +378,12 @@ fn counted(count: usize, noun: &str) -> String {
 }
 
 impl Gain {
-    /// Names the route with which relays are compared.
+    /// Names the route with which relays or paths are compared.
     pub(crate) const fn rival(&self) -> &'static str {
         match self.before {
             Row::Pruned => "neighbours with pruning",
             Row::Repaired => "neighbours with repair",
+            Row::Relays => "default relays",
             _ => "random members at ticks",
         }
     }

@@ -79,11 +79,22 @@ impl<'a> Cluster<'a> {
         dir: &Path,
         jobs: Vec<Job>,
     ) -> Result<Self, ClusterError> {
+        Self::spawn_with_flags(hosts, dir, jobs, &[])
+    }
+
+    /// Like [`spawn`](Self::spawn), with further flags for the command `child`. They carry the settings for which the
+    /// released type [`Job`] has no field. Agents take no flags, so pass flags only for processes on this host.
+    pub(crate) fn spawn_with_flags(
+        hosts: &'a mut ProcessHosts,
+        dir: &Path,
+        jobs: Vec<Job>,
+        flags: &'static [&'static str],
+    ) -> Result<Self, ClusterError> {
         let (size, clock) = (jobs.len(), Clock::start());
         let children = match hosts {
             ProcessHosts::Here(program) => {
                 let (sender, events) = channel();
-                let mut children = Children::new(program, dir, 0, sender);
+                let mut children = Children::new(program, dir, 0, sender).with_flags(flags);
                 for (index, job) in jobs.iter().enumerate() {
                     children.spawn(index, job, Ipv4Addr::LOCALHOST.into()).map_err(|error| {
                         ClusterError::Spawn {
@@ -95,6 +106,7 @@ impl<'a> Cluster<'a> {
                 ProcessOwner::Here { children, events, jobs }
             }
             ProcessHosts::There(agents) => {
+                assert!(flags.is_empty(), "agents cannot pass flags to their children");
                 agents.spawn(jobs);
                 ProcessOwner::There(agents)
             }

@@ -10,12 +10,13 @@ use crate::markup::escaped;
 use crate::metrics::Runtime;
 use crate::topology::Topology;
 
-/// Renders the top of the page: the verdicts on matching and on relays, and bars for the rows that users can choose.
+/// Renders the top of the page: the verdicts on matching, relays and paths, and bars for the rows that users can choose.
 pub(super) fn overview(comparison: &Comparison) -> String {
     let gains = || comparison.gains.iter();
-    let first = gains().find(|gain| gain.effect != Effect::Relays);
+    let first = gains().find(|gain| !gain.after.uses_relays());
     let relays = gains().rfind(|gain| gain.effect == Effect::Relays);
-    let mut verdicts: String = first.into_iter().chain(relays).map(headline).collect();
+    let paths = gains().find(|gain| gain.effect == Effect::Paths);
+    let mut verdicts: String = [first, relays, paths].into_iter().flatten().map(headline).collect();
     verdicts.extend(comparison.omission_remark().map(|text| format!("<p>{text}</p>\n")));
     let is_shown = |row: Row| {
         first.is_none_or(|gain| row == gain.before || row == gain.after) || row.learns_routes()
@@ -49,6 +50,9 @@ pub(super) fn overview(comparison: &Comparison) -> String {
 fn headline(gain: &Gain) -> String {
     let subject = match gain.effect {
         Effect::Relays => format!("The default relays instead of {}", gain.rival()),
+        Effect::Paths => {
+            "Paths, with <code>--follow-paths</code>, instead of the default relays".to_owned()
+        }
         Effect::Matching => format!("Neighbours instead of {}", gain.before),
         effect => format!("With {}", describe(effect).0),
     };
@@ -140,6 +144,10 @@ const fn describe(effect: Effect) -> (&'static str, &'static str) {
             "relaying",
             "Nodes know no links. They form regions by their round trips, and acknowledge every copy.",
         ),
+        Effect::Paths => (
+            "following paths",
+            "Relays reach a distant region through the regions on its path, which they infer from round trips.",
+        ),
     }
 }
 
@@ -208,7 +216,7 @@ fn condition(pairs: &[&Gain], all: &[Gain]) -> String {
         Effect::Matching => list(&|gain| format!("against {} {}", targets(gain), timing(gain))),
         Effect::AtOnce => list(&|gain| format!("with {}", targets(gain))),
         Effect::Relays => list(&|gain| format!("against {}", gain.rival())),
-        Effect::Pruning | Effect::Repair => String::new(),
+        Effect::Pruning | Effect::Repair | Effect::Paths => String::new(),
     }
 }
 

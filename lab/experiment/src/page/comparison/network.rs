@@ -44,7 +44,11 @@ pub(crate) fn picture(comparison: &Comparison) -> String {
     const MARGIN: f64 = 16.0;
     let mut rows = rows_to_draw(comparison);
     // With a fourth drawing, the text would be too small to read at the width of a page.
-    rows.truncate(3);
+    if rows.len() > 3 {
+        // Paths take the place of the trees, because they aim at the same load without configured neighbours.
+        rows[2] = comparison.figures(Row::Paths).unwrap_or(rows[2]);
+        rows.truncate(3);
+    }
     let drawing = NetworkDrawing::new(comparison, &rows);
     let (mut panels, mut width) = (String::new(), 0.0);
     for figures in rows {
@@ -76,7 +80,7 @@ pub(crate) fn picture(comparison: &Comparison) -> String {
     )
 }
 
-/// Selects random targets, the neighbours with the same timing if possible, the neighbours with trees, and relays.
+/// Selects random targets, the neighbours with the same timing if possible, the neighbours with trees, relays and paths.
 fn rows_to_draw(comparison: &Comparison) -> Vec<&RowFigures> {
     let rows = || comparison.rows.iter();
     let random =
@@ -86,7 +90,8 @@ fn rows_to_draw(comparison: &Comparison) -> Vec<&RowFigures> {
         .filter(|figures| figures.row.targets() == Targets::Neighbours && !figures.row.has_trees())
         .min_by_key(|figures| figures.row.is_immediate() != is_immediate);
     let trees = rows().rfind(|figures| figures.row.has_trees());
-    [random, matching, trees, comparison.figures(Row::Relays)].into_iter().flatten().collect()
+    let [relays, paths] = [Row::Relays, Row::Paths].map(|row| comparison.figures(row));
+    [random, matching, trees, relays, paths].into_iter().flatten().collect()
 }
 
 /// The positions, links and scale that the drawings of a page share.
@@ -163,6 +168,7 @@ impl<'a> NetworkDrawing<'a> {
             Row::Pruned => "Matching, with pruning",
             Row::Repaired => "Matching, with pruning and repair",
             Row::Relays => "Relays, without configured neighbours",
+            Row::Paths => "Relays that follow paths",
             row if row.targets() == Targets::Neighbours => "Matching",
             _ => "Not matching",
         };
@@ -292,7 +298,7 @@ pub(super) const fn colour(figures: &RowFigures) -> &'static str {
     match figures.row.targets() {
         Targets::Neighbours => "matching",
         Targets::Members | Targets::Overlay => "classic",
-        Targets::Relays => "ink",
+        Targets::Relays | Targets::Paths => "ink",
     }
 }
 

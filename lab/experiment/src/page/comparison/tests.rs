@@ -46,6 +46,7 @@ fn comparison(topology: Topology, nodes: usize) -> Comparison {
         },
         gains: Vec::new(),
         relays_omitted: None,
+        paths_omitted: None,
     }
 }
 
@@ -71,6 +72,21 @@ fn the_picture_has_the_links_of_the_page_and_its_own_colours() {
     for colour in ["--ink:", "--panel:", "--alarm:"] {
         assert_eq!(svg.matches(colour).count(), 2, "one for each theme: {colour}");
     }
+}
+
+#[test]
+fn the_page_draws_relays_and_paths_and_the_picture_prefers_paths_to_trees() {
+    let mut all = comparison(Topology::Ring, 16);
+    let template = all.rows[1].clone();
+    let more = [Row::Pruned, Row::Relays, Row::Paths];
+    all.rows.extend(more.map(|row| RowFigures { row, ..template.clone() }));
+    let html = render(&all);
+    let [_, _, _, relays, paths] = figures(&html)[..] else { panic!("five drawings: {html}") };
+    assert!(relays.contains("relays, at once") && paths.contains("paths, at once"));
+    let svg = picture(&all);
+    assert!(svg.contains("paths, at once") && !svg.contains("pruned"), "{svg}");
+    all.rows.pop();
+    assert!(picture(&all).contains("pruned"));
 }
 
 #[test]
