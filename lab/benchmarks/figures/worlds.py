@@ -1,4 +1,4 @@
-"""Broadcasts across continents in virtual time, which `lab/worlds` measures."""
+"""Broadcasts among distant sites in virtual time, which `lab/worlds` and `sim paths` measure."""
 
 import json
 from typing import Any
@@ -71,6 +71,10 @@ def measure_narrow_links(bench: Bench) -> list[str]:
     return [format_table(["Protocol", "Median delivery time at a load of 0.3"], rows)]
 
 
+def measure_paths(bench: Bench) -> list[str]:
+    return [bench.run(bench.locate("sim"), "paths").strip()]
+
+
 SECTIONS = [
     Section("continents", measure_continents, minutes=2, is_virtual=True, builds="lab/worlds"),
     Section("many-regions", measure_many_regions, minutes=1, is_virtual=True, builds="lab/worlds"),
@@ -82,4 +86,5 @@ SECTIONS = [
         builds="lab/worlds",
         plot="docs/drawings/load.svg",
     ),
+    Section("paths", measure_paths, minutes=2, is_virtual=True),
 ]

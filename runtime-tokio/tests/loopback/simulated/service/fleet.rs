@@ -88,6 +88,8 @@ impl Fleet {
             sim,
             &[Metadata::ShortTags, Metadata::ShortTags, Metadata::LongTags, Metadata::Json],
         );
+        // Other metadata leaves no room for the tag by which members offer to relay, so no paths could form.
+        let metadata = if has_sites(sim.seed()) { Metadata::ShortTags } else { metadata };
         println!(
             "seed {}: {timings}, {metadata:?}, names {names:?}, addresses {addresses:?}",
             sim.seed()
