@@ -181,6 +181,20 @@ fn a_longer_route_pauses_the_tree_until_a_survey_has_renewed_it() {
 }
 
 #[test]
+fn a_short_stall_of_a_member_pauses_the_tree_only_briefly() {
+    let mut cluster = chain(|_| true);
+    for number in 0..300_u16 {
+        if number == 10 {
+            cluster.stand_still(2, 3 * SECOND);
+        }
+        say(&mut cluster, 0, &number.to_be_bytes());
+        cluster.run_for(SECOND / 5);
+    }
+    let fallbacks = stats(&cluster, 0).pieces_off_paths;
+    assert!(fallbacks <= 50, "{fallbacks} pieces have fallen back");
+}
+
+#[test]
 fn a_subtree_is_refused_from_a_stranger_and_while_the_setting_is_off() {
     for (from, is_on) in [(STRANGER, true), (0, false)] {
         let mut cluster = chain(|index| is_on || index != 1);

@@ -28,8 +28,7 @@ pub struct ServerOptions {
     /// Send broadcasts to a distant site through the sites that lie on its path. A broadcast then crosses each link
     /// about once, as long as the traffic is light. This helps on chains, rings and meshes of distant sites, and gains
     /// nothing on a LAN or in a cloud. A slow site can delay the sites behind it. Set this flag on all members, because a
-    /// member without it passes nothing on along the paths. A node refuses the flag if its other settings turn the relays
-    /// off
+    /// member without it passes nothing on along the paths
     #[arg(long)]
     pub follow_paths: bool,
     /// Require the HTTP token from clients on this machine, too. Set this flag if a proxy or a service mesh connects

@@ -27,13 +27,6 @@ pub(super) const fn has_sites(seed: u64) -> bool {
     seed % 8 >= 6
 }
 
-/// Returns the delay between the sites of two processes. Processes fill the sites in turn.
-fn measure_distance(seed: u64, one: &Process, other: &Process) -> Duration {
-    let apart = (one.id % MEMBERS_MAX).abs_diff(other.id % MEMBERS_MAX);
-    let is_ring = seed % 16 >= 8;
-    LINK * u32::try_from(if is_ring { apart.min(MEMBERS_MAX - apart) } else { apart }).unwrap()
-}
-
 /// Source of a new process's name or address.
 #[derive(Clone, Copy, Debug)]
 enum Reuse {
@@ -143,15 +136,28 @@ impl Fleet {
             self.sim.set_dns("seeds", &[&name]);
         }
         let process = Process::start(&self.sim, &self.history, options, self.metadata, boot).await;
-        if has_sites(self.sim.seed()) {
-            for other in self.alive.lock().unwrap().iter() {
-                let distance = measure_distance(self.sim.seed(), &process, other);
-                self.sim.set_distance(&process.name, &other.name, distance);
-            }
+        for other in self.alive.lock().unwrap().iter() {
+            self.sim.set_distance(
+                &process.name,
+                &other.name,
+                self.measure_distance(&process, other),
+            );
         }
         self.running.push_back(Arc::clone(&process));
         self.alive.lock().unwrap().push(Arc::clone(&process));
         process
+    }
+
+    /// Returns the delay between the sites of two processes, which is zero without sites. Processes fill the sites in turn.
+    pub(super) fn measure_distance(&self, one: &Process, other: &Process) -> Duration {
+        let apart = (one.id % MEMBERS_MAX).abs_diff(other.id % MEMBERS_MAX);
+        let links = match self.sim.seed() {
+            seed if !has_sites(seed) => 0,
+            seed if seed % 16 < 8 => apart,
+            // The sites form a ring.
+            _ => apart.min(MEMBERS_MAX - apart),
+        };
+        LINK * u32::try_from(links).unwrap()
     }
 
     /// Lets the oldest `count` processes leave at the same time; see [`Process::leave`].

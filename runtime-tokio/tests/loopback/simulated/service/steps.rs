@@ -240,7 +240,8 @@ async fn kill_any(fleet: &mut Fleet) -> String {
 /// Tells the only old process to leave as soon as a successor that has just started has found it.
 async fn hand_over_hastily(fleet: &mut Fleet, successor: &Process) {
     wait_for_first_contact(fleet, successor).await;
-    sleep(SECOND / 10).await;
+    // The successor needs two and a half round trips to ask for the map. Until then, the old process knows of no heir.
+    sleep(SECOND / 10 + 5 * fleet.measure_distance(&fleet.running[0], successor)).await;
     fleet.scale_to(1).await;
 }
 
