@@ -2,6 +2,7 @@
 //!
 //! An answer consists of ordinary pieces, under the same congestion control as all others. When they have been
 //! acknowledged, an empty offer tells the requester that the answer is complete, and that it may ask for more.
+//! Short broadcasts in an answer are bundled, so that a skipped member can catch up.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;

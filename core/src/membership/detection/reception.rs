@@ -3,6 +3,9 @@
 //!
 //! A member that does not answer may be sick, but so may this node or the whole network. The node's probes of the
 //! *other* members tell these cases apart. The node blames a member for lost packets only while the others answer well.
+//!
+//! A node makes one probe per interval in a cluster of any size, so this evidence also exists in a cluster of five. The same
+//! rule keeps a sick member from excluding healthy members.
 
 use alloc::collections::VecDeque;
 
