@@ -118,6 +118,9 @@ impl Node {
     /// If the metadata is empty or in Serf's tag format, the node adds a tag of its own, provided that there is room.
     /// Other metadata is sent unchanged. To write Serf's tag format, use [`set_tags`](Self::set_tags).
     ///
+    /// Elections, groups and key rotation discard metadata that is not encoded as tags, because they publish tags of their
+    /// own. `rumormill-tokio` logs an error then. With these features, use `set_tags` instead.
+    ///
     /// # Errors
     ///
     /// Returns a [`MetaError`] if the metadata is too long or the node is leaving. The old metadata then stays.
