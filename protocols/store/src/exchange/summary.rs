@@ -217,6 +217,7 @@ impl Replica {
         let Some(known) = self.origin_state(entry.origin) else {
             return entry.due > self.store.origins.ledger.get(entry.origin);
         };
+        // While the origin's earlier broadcasts are still arriving, the missing ones are probably just delayed.
         let is_expected = !entry.is_unbroadcast && known.recency.is_arriving(now.steady_ms);
         known.received.frontier() < entry.due && !is_expected
     }

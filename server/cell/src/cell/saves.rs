@@ -23,8 +23,8 @@ const SNAPSHOT_BYTES_PER_TICK: usize = 500_000;
 const RECOVERY_TICKS: u64 = 20;
 /// Number of ticks by which a write may be overdue before the disk counts as hanging.
 ///
-/// The server then drops incoming entries, and tells its clients to use another server. The limit is generous, because
-/// a slow server is more useful than a server that refuses all work.
+/// The server then drops incoming entries, which would otherwise accumulate in memory, and tells its clients to use
+/// another server. The limit is generous, because a slow server is more useful than a server that refuses all work.
 const HANG_TICKS: u64 = 60;
 
 /// Error at a server with a full disk. Other servers may still accept the request.

@@ -3,6 +3,9 @@
 //! Syncing the journal takes a quarter of the time of a database commit. So writes are appended here first, and move to
 //! the database in bulk when the journal is full. The journal then starts again at the beginning of the file.
 //!
+//! With `--fsync everysec`, the journal is used only for writes that must be synced at once, such as votes. When free
+//! space is low, all writes are synced at once and use the journal.
+//!
 //! Old records are not erased. Instead, each move stores a new random *mark* in the database, and only records
 //! with that mark are valid. Each record also has a sequence number, which reveals a record that the disk wrote
 //! to the wrong place.
