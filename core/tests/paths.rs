@@ -134,7 +134,7 @@ fn an_anchor_without_the_setting_gets_no_subtree() {
     let mut cluster = chain(|index| index != 2);
     spread(&mut cluster, b"second");
     assert_eq!(hops(&cluster), [(0, 1), (1, 3), (1, 2), (3, 4)]);
-    assert_eq!((count_sent(&cluster, 2, SUBTREE), stats(&cluster, 2).envelopes_refused), (0, 0));
+    assert_eq!((count_sent(&cluster, 2, SUBTREE), stats(&cluster, 2).controls_refused), (0, 0));
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn an_anchor_that_stops_following_paths_delays_one_piece_and_is_bypassed_until_i
     let mut cluster = chain(|_| true);
     set_paths(&mut cluster, 2, false);
     spread(&mut cluster, b"second");
-    assert_eq!(stats(&cluster, 2).envelopes_refused, 2, "the subtree is sent twice");
+    assert_eq!(stats(&cluster, 2).controls_refused, 2, "the subtree is sent twice");
     for number in 0..5 {
         spread(&mut cluster, &[number]);
         assert_eq!(hops(&cluster), [(0, 1), (1, 3), (1, 2), (3, 4)]);
@@ -202,8 +202,7 @@ fn a_subtree_is_refused_from_a_stranger_and_while_the_setting_is_off() {
         cluster.hear(1, from, &packet);
         assert_eq!(count_sent(&cluster, from, b"RM\x1c"), 0, "the piece gets no ack");
         cluster.run_for(SECOND);
-        let refused = stats(&cluster, 1).envelopes_refused + stats(&cluster, 1).controls_refused;
-        assert_eq!((copies(&cluster), refused), (0, 1));
+        assert_eq!((copies(&cluster), stats(&cluster, 1).controls_refused), (0, 1));
         assert!(receipts(&mut cluster).is_empty());
     }
 }

@@ -117,15 +117,20 @@ impl Cluster {
                     peer.ends.remove(open.expect("a stream is closed exactly once"));
                 }
                 Output::Event(event) => {
-                    // The messages of sessions, and failed messages, do not wait in the queue of events.
-                    events += usize::from(!matches!(
-                        event.fact,
-                        EventKind::Message {
-                            from: Sender::Member(_),
-                            delivery: Delivery::Reliable,
-                            ..
-                        } | EventKind::MessageFailed { .. }
-                    ));
+                    // The messages of sessions, failed messages and relayed rumours do not wait in the queue of events.
+                    let may_be_relayed = matches!(event.fact, EventKind::Rumor { .. })
+                        && peer.node.stats().pieces_received > 0;
+                    events += usize::from(
+                        !may_be_relayed
+                            && !matches!(
+                                event.fact,
+                                EventKind::Message {
+                                    from: Sender::Member(_),
+                                    delivery: Delivery::Reliable,
+                                    ..
+                                } | EventKind::MessageFailed { .. }
+                            ),
+                    );
                     assert!(event.number >= peer.next_event, "events are numbered in order");
                     peer.next_event = event.number + 1;
                     peer.remember(&event.fact);

@@ -56,12 +56,13 @@ impl Node {
     /// Handles a piece of a rumour on the relay route.
     pub(super) fn on_piece(&mut self, source: PieceSource<'_>, piece: &Piece<'_>) {
         let Self { cx, membership, streams, broadcast, .. } = self;
-        // A refused piece gets no ack, so its sender serves the subtree itself.
-        let has_subtree = !piece.subtree.is_empty();
-        if has_subtree && !cx.params.extra().follow_paths {
-            cx.stats.envelopes_refused += 1;
-        } else if has_subtree && membership.table().find_member_at(source.from).is_none() {
-            // A stranger must not decide to which regions this node sends copies.
+        // A stranger must not decide to which regions this node sends copies. A member may send a subtree in vain while the
+        // anchors change. A refused piece gets no ack, so its sender serves the subtree itself.
+        let accepts_subtree = || {
+            cx.params.extra().follow_paths
+                && membership.table().find_member_at(source.from).is_some()
+        };
+        if !piece.subtree.is_empty() && !accepts_subtree() {
             cx.stats.controls_refused += 1;
         } else if piece.count > 1 {
             for new in broadcast.receive_bundle(cx, membership, streams, source, piece) {
