@@ -73,7 +73,7 @@
 //!    fast as most others, is [left behind](Node::members_left_behind). It catches up at the speed of its link while
 //!    the broadcasts are still kept. [`ExtraConfig::wait_for_all_members`] makes the origin wait for it instead.
 //! 3. **[`EventKind::RumorsMissed`] counts the broadcasts that will never arrive**, and no others. However, some losses
-//!    go unreported, for example after a partition of more than five minutes. The manual's known limits list all cases.
+//!    go unreported, for example after a partition of more than five minutes. The manual's page on broadcasts lists all cases.
 //!
 //! The second promise has a known exception.
 //! A slow or lossy member can delay the others for some seconds, mostly on narrow links.

@@ -3,7 +3,7 @@
 again, and at a redis-server that cuts all connections as often. Some lose jobs whenever their server is gone for a
 moment: a redis-server that is killed like the leader, and keeps all that it has answered, shows which.
 
-Huey and Celery do, as docs/limits.md says, and more of them the longer an answer takes: measure them with a release build
+Huey and Celery do, as docs/reference/redis.md says, and more of them the longer an answer takes: measure them with a release build
 on a quiet machine.
 
 Each adds jobs in one process and runs them in others, which start again when they end. A job that was taken and never

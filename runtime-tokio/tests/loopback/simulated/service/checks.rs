@@ -154,7 +154,7 @@ pub(super) fn check_complaints(history: &History) {
 }
 
 /// Returns whether a sender began to leave while a new process was still joining. The newcomer may then really miss the
-/// broadcasts from the time in which that sender did not list it (`docs/limits.md#losses`).
+/// broadcasts from the time in which that sender did not list it (`docs/reference/broadcasts.md#losses`).
 pub(super) fn has_left_before_meeting(
     history: &History,
     sender: &str,

@@ -28,7 +28,7 @@ const KINDS: [OperationKind; 4] = [
     OperationKind::Request,
 ];
 
-/// Time after which a map that has reached no seed calls itself complete (`docs/limits.md#the-nodes-store-and-maps`).
+/// Time after which a map that has reached no seed calls itself complete (`docs/how-to/store.md#limits`).
 const SEED_WAIT: Duration = Duration::from_secs(30);
 
 /// The way in which the processes describe themselves.
@@ -186,7 +186,7 @@ impl Process {
     async fn handle_request(self: Arc<Self>, id: OperationId, request: Request) {
         sleep(Duration::from_millis(draw(&self.sim, &[0, 0, 50, 1_500, 1_500, 6_000]))).await;
         if self.is_ready() && !self.history.lock().is_over {
-            // A large broadcast delays the later ones (`docs/limits.md#delays-and-bandwidth`), so a handler that must answer
+            // A large broadcast delays the later ones (`docs/reference/broadcasts.md#delays-and-bandwidth`), so a handler that must answer
             // in time limits its wait.
             let stored =
                 timeout(2 * SECOND, self.try_operation(self.draw_kind(&KINDS[..3]), 8)).await;
@@ -216,7 +216,7 @@ impl Process {
             check_writes().expect("the map is complete");
         }
         if let Some(size) = offline_among {
-            // Members that do not list each other yet can miss broadcasts without a report (`docs/limits.md#losses`), so
+            // Members that do not list each other yet can miss broadcasts without a report (`docs/reference/broadcasts.md#losses`), so
             // the work begins when all have met. The supervisor limits this wait, and the one for the values.
             while self.cluster.members().len() < size
                 || self.map.is_incomplete()

@@ -1,4 +1,4 @@
-//! Decides which contacts between clusters `docs/limits.md` admits under "Membership". It never reads a node's state.
+//! Decides which contacts between clusters the manual admits (`docs/how-to/encryption.md#name-the-cluster`, `docs/how-to/nodes.md#limits`). It never reads a node's state.
 //!
 //! Suppose that A is killed, and that X of another cluster gets A's address. A's peer B still gossips to that address, which
 //! can merge the clusters. Nothing could be checked after such a merge. So a firewall blocks the path from B to X for as long
@@ -75,7 +75,7 @@ impl Boot {
         self.cluster == other.cluster && self.name == other.name
     }
 
-    /// Known limits: a restarted node invites its saved members until it has other seeds than itself, and all have answered.
+    /// A known limit: a restarted node invites its saved members until it has other seeds than itself, and all have answered.
     const fn may_invite(&self) -> bool {
         !self.saved_addrs.is_empty() && !self.have_seeds_answered
     }
@@ -121,7 +121,7 @@ impl Exemptions {
     pub(super) fn on_stop(&mut self, id: ProcessId, now: Instant, seems_dead: bool) {
         let victim = self.boots.remove(&id).unwrap();
         self.paths.retain(|&(from, _), _| from != id);
-        // Known limits: a server that has not accepted the member's new address yet keeps searching at the former one.
+        // A known limit: a server that has not accepted the member's new address yet keeps searching at the former one.
         for death in self.deaths.iter_mut().filter(|death| death.victim.is_same_member(&victim)) {
             death.forgotten_at = None;
         }
@@ -170,7 +170,7 @@ impl Exemptions {
                 let ends_at = if self.may_merge(sender, receiver, now) {
                     now + DIAL_ENDS_WITHIN
                 } else if sender.saved_addrs.contains(&receiver.addr) {
-                    // Known limits: "a node joins its saved addresses once at its start", and so does a clone.
+                    // A known limit: "a node joins its saved addresses once at its start", and so does a clone.
                     // The gossip layer dials such an address again until the first attempt has timed out.
                     sender.at + 2 * DIAL_ENDS_WITHIN
                 } else {
@@ -184,10 +184,10 @@ impl Exemptions {
         has_changed
     }
 
-    /// Known limits: "Clusters that reuse each other's addresses can merge".
+    /// A known limit: "Clusters that reuse each other's addresses can merge".
     fn may_merge(&self, sender: &Boot, receiver: &Boot, now: Instant) -> bool {
         let addr = receiver.addr;
-        // Known limits: a node joins whoever has the address of one of its seeds.
+        // A known limit: a node joins whoever has the address of one of its seeds.
         let is_seed = sender.seeds.contains(&addr)
             || sender.joined.contains(&addr)
             || sender.resolved.lock().unwrap().contains(&addr);
@@ -198,9 +198,9 @@ impl Exemptions {
         };
         is_seed
             || self.known_deaths(sender, addr).any(|death| {
-                // Known limits: "gossip still goes to a killed member's address for a while".
+                // A known limit: "gossip still goes to a killed member's address for a while".
                 let is_recent = death.settled_at.is_none_or(|at| now < at + lag + GOSSIP_TO_DEAD);
-                // Known limits: "Members also search for a dead member's name at that address for a day".
+                // A known limit: "Members also search for a dead member's name at that address for a day".
                 is_recent || death.victim.name == receiver.name
             })
     }
@@ -237,7 +237,7 @@ impl Exemptions {
             .departures
             .iter()
             .filter(|(it, _)| it.cluster == sender.cluster && it.addr == addr);
-        // Known limits: members ping the former address of a node that has just left and returned elsewhere.
+        // A known limit: members ping the former address of a node that has just left and returned elsewhere.
         let checks_move = departures.clone().any(|(gone, at)| {
             now < *at + MOVE_CHECKED_WITHIN && self.boots.values().any(|it| it.is_same_member(gone))
         });
@@ -246,9 +246,9 @@ impl Exemptions {
             || match via {
                 // The gossip layer answers an invitation from an unknown address by asking for the sender's name.
                 Transport::Udp => sender.inviters.contains(&to),
-                // Known limits: a leaving node that lacks an heir searches for the members that have left.
+                // A known limit: a leaving node that lacks an heir searches for the members that have left.
                 Transport::Tcp if sender.is_leaving && departures.next().is_some() => true,
-                // Known limits: the search for a dead member's name reaches whoever has that member's address.
+                // A known limit: the search for a dead member's name reaches whoever has that member's address.
                 Transport::Tcp => self.known_deaths(sender, addr).next().is_some(),
             }
     }

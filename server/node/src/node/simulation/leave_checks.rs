@@ -14,7 +14,7 @@ impl Fleet {
         let Some(mut leave) = run.and_then(|run| run.leave.take()) else { return Ok(()) };
         // An heir that is told to leave later is responsible for the inherited keys, so each key needs an heir only once.
         let mut heirs = core::mem::replace(&mut leave.heirs, self.possible_heirs(index));
-        // Known limits: "An heir confirms the keys that it has in memory", until it notices the fault of its disk.
+        // A known limit: "An heir confirms the keys that it has in memory", until it notices the fault of its disk.
         heirs.retain(|&heir| self.has_disk_fault(heir));
         heirs.extend(&leave.heirs);
         leave.keys_without_heir.retain(|key| !heirs.iter().any(|&heir| self.has_key(heir, key)));

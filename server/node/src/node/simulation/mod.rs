@@ -19,7 +19,7 @@
 //! | `leave_checks` | the checks of a leave and its report |
 //! | `wiretap` | the record of who has contacted whom |
 //! | `separation` | the checks that clusters stay apart |
-//! | `exemptions` | the contacts between clusters that Known limits admits |
+//! | `exemptions` | the contacts between clusters that the manual admits |
 //! | `neighbors` | the second cluster, the clones and the strangers that a seed draws |
 //! | `story` | the faults and the operator's steps that a seed draws |
 //! | `drills` | short stories that lead straight to rare situations |

@@ -61,7 +61,7 @@ impl Fleet {
 
     /// Checks that a node which can reach its seeds serves no reads without the keys, before its timeouts have passed.
     fn check_early_reads(&self, index: usize) -> Verdict {
-        // Known limits: "A restarted node without seeds briefly reports existing keys as missing".
+        // An open fault: "A restarted node that reaches no seed reports existing keys as missing".
         if self.snapshot(index).unwrap().loaded_store().is_some()
             && !self.is_joined_by_hand()
             && self.age(index) < PROMPTLY
@@ -119,7 +119,7 @@ impl Fleet {
     ///
     /// A peer counts as live if the node itself says so, or if no fault has touched that peer.
     fn check_keys_of_peers(&mut self, index: usize) -> Verdict {
-        // Known limits: "A restarted node without seeds briefly reports existing keys as missing".
+        // An open fault: "A restarted node that reaches no seed reports existing keys as missing".
         if self.is_joined_by_hand() {
             return Ok(());
         }

@@ -172,7 +172,7 @@ impl Fleet {
         let machine = &mut self.cluster.machines[index];
         self.free_addrs.push(core::mem::replace(&mut machine.addr, addr));
         machine.is_new = true;
-        // Known limits, "Membership": a node that has moved, has no working seed, and reaches none of its saved addresses
+        // A known limit of nodes: a node that has moved, has no working seed, and reaches none of its saved addresses
         // at its start needs `kv-demo join`.
         machine.needs_join |= is_network_late;
     }
@@ -203,7 +203,7 @@ impl Fleet {
             self.move_machine(index);
             self.let_neighbors_act()?;
         }
-        // Known limits, "Elections": a voter that gets a new name or an empty disk needs further steps of the operator.
+        // A known limit of elections: a voter that gets a new name or an empty disk needs further steps of the operator.
         let is_voter = self.cluster.plan.election.is_some();
         if !is_voter && self.chance.happens(SOMETIMES) {
             self.cluster.machines[index].name = self.cluster.new_name();

@@ -41,7 +41,7 @@ impl Fleet {
         self.run_until_listed(viewer, listed);
         let lasts = self.chance.between(2 * SECOND, 40 * SECOND);
         self.begin_fault_for(Fault::CutOff(newcomer), lasts);
-        // Known limits: "A node that is cut off while it loads". The checks make no exception for that fault, so the
+        // An open fault: "A node that is cut off while it loads". The checks make no exception for that fault, so the
         // newcomer is left running only on request.
         if std::env::var_os("RUMORMILL_OPEN_FAULTS").is_none() {
             self.pass(SECOND / 2)?;
