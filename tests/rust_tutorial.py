@@ -161,15 +161,15 @@ def follow_readme(shell: Shell) -> None:
     for command in "".join(blocks).splitlines():
         if command.startswith("cargo run"):
             members.append(Terminal(shell, f"member-{len(members) + 1}", command))
-            members[-1].wait_for_line("^Joined")
+            members[-1].wait_for_line(" joined at ")
         else:
             shell.run(command)
     ada, bob = members
-    ada.wait_for_line('^Joined { name: "bob"')
-    bob.wait_for_line('^Joined { name: "ada"')
+    ada.wait_for_line("^bob joined")
+    bob.wait_for_line("^ada joined")
     for sender, receiver in ((ada, bob), (bob, ada)):
         sender.type(f"hello from {sender.name}\n")
-        receiver.wait_for_line(f"^Rumor .*hello from {sender.name}")
+        receiver.wait_for_line(f"^{sender.name}: hello from {sender.name}")
 
 
 def copy_repository(clone: Path) -> None:

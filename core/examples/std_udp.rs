@@ -1,5 +1,5 @@
 //! A chat member that uses only the sockets of `std`. Start it with the arguments NAME ADDR [SEED]...
-//! It joins through the seeds, broadcasts each line that you type, prints all events, and leaves at the end of input.
+//! It joins through the seeds, broadcasts each line that you type, prints what happens, and leaves at the end of input.
 
 use rumormill::{Channel, Output, Params, StreamId, StreamInput};
 use rumormill::{EventKind, Identity, Instant, Node, NodeName};
@@ -22,7 +22,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     thread::spawn(move || std::io::stdin().lines().try_for_each(|line| typed.send(line)));
     loop {
         for fact in member.turn() {
-            println!("{fact:?}");
+            print(&fact);
             if matches!(fact, EventKind::LeaveDone) {
                 return Ok(());
             }
@@ -37,6 +37,23 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             Err(TryRecvError::Disconnected) => member.call(Node::leave),
             Err(TryRecvError::Empty) => {}
         }
+    }
+}
+
+/// Prints the events that a chat shows. Print `fact` with `{:?}` to see all events.
+fn print(fact: &EventKind) {
+    match fact {
+        EventKind::Joined { name, addr, .. } => println!("{name} joined at {addr}"),
+        EventKind::Left { name, .. } => println!("{name} left"),
+        EventKind::Failed { name, .. } => println!("{name} failed"),
+        EventKind::SeedFailed { seed, reason, .. } => println!("cannot join {seed} yet: {reason}"),
+        EventKind::Rumor { payload, .. } => {
+            let origin = fact.origin().map_or_else(|| "somebody".to_owned(), ToString::to_string);
+            // Another member's control characters must not reach the terminal.
+            let line = String::from_utf8_lossy(payload).replace(char::is_control, " ");
+            println!("{origin}: {line}");
+        }
+        _ => {}
     }
 }
 

@@ -27,21 +27,20 @@ mkfifo "$work/ada.in" "$work/bob.in"
 "$example" ada 127.0.0.1:0 <"$work/ada.in" >"$work/ada.log" 2>&1 &
 ada=$!
 exec 3>"$work/ada.in"
-until_line ada.log '^Joined \{ name: "ada"'
-seed=$(sed -n 's/^Joined { name: "ada", addr: \([^,]*\),.*/\1/p' "$work/ada.log")
+until_line ada.log '^ada joined'
+seed=$(sed -n 's/^ada joined at //p' "$work/ada.log")
 
 "$example" bob 127.0.0.1:0 "$seed" 3>&- <"$work/bob.in" >"$work/bob.log" 2>&1 &
 bob=$!
 exec 4>"$work/bob.in"
-until_line bob.log '^SeedReached'
-until_line bob.log '^Joined \{ name: "ada"'
-until_line ada.log '^Joined \{ name: "bob"'
+until_line bob.log '^ada joined'
+until_line ada.log '^bob joined'
 echo "hello, ada" >&4
-until_line ada.log '^Rumor .*hello, ada'
+until_line ada.log '^bob: hello, ada$'
 
 exec 4>&-
 wait "$bob"
-until_line ada.log '^Left \{ name: "bob"'
+until_line ada.log '^bob left'
 exec 3>&-
 wait "$ada"
 ada='' bob=''
