@@ -9,6 +9,7 @@ use kv_config::server_options::{LogFormat, LogLevel};
 use kv_config::terminal::escape;
 use rumormill_host::escape::hide_passwords;
 use rumormill_host::log_output::LogOutput;
+use tracing::Level;
 use tracing_subscriber::Layer as _;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -32,7 +33,7 @@ fn output() -> Renaming<Box<dyn Write>> {
 pub(crate) fn report_error(error: &str) {
     let error = &hide_passwords(error);
     // A line of plain text would break the parser of a log in JSON.
-    if IS_JSON.load(Ordering::Relaxed) && tracing::enabled!(tracing::Level::ERROR) {
+    if IS_JSON.load(Ordering::Relaxed) && tracing::enabled!(Level::ERROR) {
         return tracing::error!("{error}");
     }
     // Errors quote files, flags and messages of other nodes, so they are escaped.
@@ -68,7 +69,19 @@ pub(crate) fn init(flag: Option<LogLevel>, default: LogLevel, format: Option<Log
     IS_JSON.store(is_json, Ordering::Relaxed);
     let lines = if is_json { lines.json().flatten_event(true).boxed() } else { lines.boxed() };
     let filter = filter.unwrap_or_else(|| Targets::new().with_default(level));
+    let filter = if is_json { filter } else { hide_start_record(filter) };
     tracing_subscriber::registry().with(lines).with(filter).init();
+}
+
+/// Shows the library's record "node starts" only at the debug level, because the program's first lines give the same addresses.
+fn hide_start_record(filter: Targets) -> Targets {
+    const TARGET: &str = "rumormill_mio::bound";
+    let is_shown = |level| filter.would_enable(TARGET, &level);
+    if is_shown(Level::INFO) && !is_shown(Level::DEBUG) {
+        filter.with_target(TARGET, Level::WARN)
+    } else {
+        filter
+    }
 }
 
 /// Makes the node leave the cluster and stop when the reader of its log closes the pipe, as `head` does.

@@ -17,7 +17,7 @@ use kv_config::secret::{Secret, SecretError};
 use kv_config::server_options::ServerOptions;
 use kv_config::settings::{Settings, with_follow_paths};
 use kv_config::signals;
-use kv_config::{Preset, Seed};
+use kv_config::{Preset, Seed, greeting};
 use rumormill::{ConfigError, NameError, NodeName};
 use rumormill_coord::cell::Cell;
 use rumormill_coord::cell::request::Freshness;
@@ -29,6 +29,7 @@ use rumormill_coord::serve::{
     Server, Wan, WanOptions,
 };
 use rumormill_host::access::Access;
+use rumormill_host::log_output::LogOutput;
 use rumormill_host::tls::{HttpTls, TlsError, TlsFiles};
 use rumormill_tokio::{Cluster, NodeOptions};
 use thiserror::Error;
@@ -290,6 +291,10 @@ async fn serve(
     let (gossip, peers, clients) =
         (server.cluster().local_addr(), server.peer_addr(), http_port.addr());
     tracing::info!(%gossip, %peers, %clients, "the server runs; it serves when the cell has a leader");
+    if let Some(plaintext) = greeting::describe_plaintext(&setup.settings.wire) {
+        let warning = format!("warning: this server's gossip {plaintext}");
+        greeting::print(&[warning], extra.server.log_format, LogOutput::start);
+    }
     follow_names(server.cluster(), &setup.resolver, &setup.seeds);
     let called = server.called().to_vec();
     tokio::spawn(forget_start_addresses(server.handle(), server.cluster().clone(), called));

@@ -152,13 +152,15 @@ fn parser(addr: Option<&'static str>) -> Command {
 }
 
 /// The command line for `--help`, which groups the flags of servers and names the variables without their values.
+///
+/// The variables of servers are known to the references, but are not shown, because one rule gives all their names.
 pub(super) fn documented() -> Command {
     let with_variable = |flag: Arg, name: &str| {
         let name: &str = program::variable_name(name).into_owned().leak();
         flag.env(name).hide_env_values(true)
     };
     let named = |flag: Arg| match flag.get_long().map(variable_name) {
-        Some(name) if flag.get_long() != Some("check") => with_variable(flag, &name),
+        Some(name) if flag.get_long() != Some("check") => with_variable(flag, &name).hide_env(true),
         _ => flag,
     };
     let all = change_flags(help::command(), named, &|flag| with_variable(flag, ADDR));

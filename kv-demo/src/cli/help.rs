@@ -143,23 +143,35 @@ only you can read, and give the same file to every node and server:
 pub(super) const NODE: &str = "\
 Run a node: gossip, a key-value store and service discovery.
 
-These commands start a cluster of three nodes on one machine. Run each in a terminal of its own:
-
-  kv-demo node --bind 127.0.0.1:30001 --http 127.0.0.1:30501
-  kv-demo node --bind 127.0.0.1:30002 \\
-    --http 127.0.0.1:30502 --join 127.0.0.1:30001
-  kv-demo node --bind 127.0.0.1:30003 \\
-    --http 127.0.0.1:30503 --join 127.0.0.1:30001
-
-Use the store from a fourth terminal. A value needs a moment to reach the other nodes:
-
-  kv-demo kv put color green --http 127.0.0.1:30501
-  sleep 1; kv-demo kv get color --http 127.0.0.1:30503
-  kv-demo members --watch --http 127.0.0.1:30501
+`kv-demo node -h` shows how to try a cluster on one machine.
 
 Each flag is also a variable and a key of the configuration file. For example, --data-dir is KV_DEMO_DATA_DIR and \
-data_dir. Flags override variables, and variables override the file. `kv-demo node -h` shows a file that serves all \
-nodes and servers.
+data_dir. The exceptions are --config and --name, which have no key, and --check, which is only a flag. Flags override \
+variables, and variables override the file. One file serves the nodes and servers of all machines:
+
+  [defaults]                   # every member; paths are relative to the file
+  join = [\"10.0.0.1:7946\", \"10.0.0.2:7946\"]       # any running members
+  encrypt_key_file = \"keys\"
+  [defaults.nodes]             # every node
+  data_dir = \"node-data\"
+  http = \"127.0.0.1:30500\"
+  [defaults.servers]           # every server of the cell, which provides locks
+  data_dir = \"cell-data\"
+  bind = \"0.0.0.0:7947\"        # leaves port 7946 to the machine's node
+  http = \"0.0.0.0:8500\"        # lets nodes on other machines reach the cell
+  http_token_file = \"token\"    # lock and cell commands need --token-file token
+  expect = 3
+  # Optional: a table [nodes.NAME] or [servers.NAME] for each member.
+
+Create the secrets once, and copy them with the file to every machine:
+
+  (umask 077; kv-demo keygen > keys; kv-demo keygen > token)
+  kv-demo node --config cluster.toml --name node1      # on every machine
+  kv-demo cell --config cluster.toml --name server1    # on three machines
+  export KV_DEMO_ADDR=127.0.0.1:30500     # commands use this machine's node
+  kv-demo members
+  kv-demo service add web --port 8080
+  kv-demo lock --token-file token jobs/nightly -- ./nightly.sh
 
 SIGINT (Ctrl-C) and SIGTERM make the node leave the cluster and stop. A second signal stops the node at once. In \
 scripts, send SIGTERM, because background jobs ignore SIGINT. The node also leaves when the reader of its log closes \
@@ -213,8 +225,8 @@ Servers of several datacentres, each with a cell of its own, find each other if 
   kv-demo cell status --http 127.0.0.1:8501 --datacenter dc2
   curl 'http://127.0.0.1:8501/v1/kv/color?dc=dc2'
 
-Each flag is also a variable and a key of the configuration file. `kv-demo node -h` shows a file that serves all nodes \
-and servers.
+Each flag is also a variable and a key of the configuration file. For example, --data-dir is KV_DEMO_DATA_DIR and \
+data_dir. `kv-demo node --help` has the exceptions, and shows a file that serves all nodes and servers.
 
 Ctrl-C and SIGTERM transfer the leadership and stop the server, which remains a member of the cell. A second signal \
 stops the server at once.";

@@ -34,7 +34,8 @@ pub(super) struct ServerArgs {
     advertise: Option<GossipAddr>,
     /// Gossip addresses of members to join, separated by commas. The flag may be repeated. HOST is an IP address or a
     /// host name. Without PORT, the port of --bind is tried first, then 7946. A name that starts with an underscore or
-    /// with `srv:` is looked up as an SRV record. Addresses that do not answer are retried without limit, and names are
+    /// with `srv:` is looked up as an SRV record. The NAME of memberlist's form is not checked. At a node, `lan` finds the nodes on the
+    /// local network that have the same label, by multicast DNS, and needs a gossip key; `lan-open` needs none. Addresses that do not answer are retried without limit, and names are
     /// resolved again each time
     #[arg(long, value_name = "[NAME/]HOST[:PORT]|_SERVICE,...", value_parser = values::seeds)]
     join: Vec<Listed<Seed>>,

@@ -33,9 +33,9 @@ fn the_long_help_has_the_experiments_flags_last() {
 }
 
 #[test]
-fn the_file_in_the_short_help_serves_a_node_and_a_server() {
+fn the_file_in_the_help_serves_a_node_and_a_server() {
     let dir = Dir::new("help-file");
-    let [help, _] = outputs(binary().args(["node", "-h"]));
+    let [help, _] = outputs(binary().args(["node", "--help"]));
     let file = &help[help.find("  [defaults]").unwrap()..];
     // Without the extension, the content decides the format.
     let file = dir.file("cluster.conf", file.split_once("\n\n").unwrap().0);
@@ -80,7 +80,7 @@ fn both_prefixes_of_variables_work_under_both_names() {
         assert!(warnings.contains("RUMORMILL_JION is unknown"), "{warnings}");
         let [help, _] = outputs(Command::new(program).args(["cell", "--help"]));
         assert!(
-            help.contains(&format!("[env: {own}BIND]"))
+            help.contains(&format!("{own}DATA_DIR"))
                 && help.contains(&format!("variable {own}RESP_PASSWORD"))
         );
         let wrong =

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use crate::common::dns::Dns;
-use crate::common::{Dir, Node, free_ports, wait_for};
+use crate::common::{Cell, Dir, Node, free_ports, wait_for};
 
 fn loopback(last: u8) -> IpAddr {
     IpAddr::from([127, 0, 0, last])
@@ -136,6 +136,33 @@ fn a_name_that_does_not_exist_yet_is_asked_for_again() {
     dns.host("a.test", &[loopback(1)]);
     dns.service("_rumormill._udp.test", &[(a.gossip.port(), "a.test")]);
     b.wait_live(2);
+}
+
+#[test]
+fn only_a_log_in_json_or_at_the_debug_level_repeats_the_start_lines() {
+    let dir = Dir::new("start-lines");
+    for (name, flags) in
+        [("a", &[][..]), ("b", &["--log-format", "json"]), ("c", &["--log", "debug"])]
+    {
+        let node = Node::start(&dir, name, flags);
+        // The node logs its own join before that of any other member.
+        let _peer =
+            Node::start(&dir, &format!("peer-of-{name}"), &["--join", &node.gossip.to_string()]);
+        let log =
+            wait_for("the peer joins", || Some(node.log()).filter(|log| log.contains("peer-of-")));
+        for record in ["node starts", "this node has started"] {
+            assert_eq!(log.contains(record), !flags.is_empty(), "{record}: {log}");
+        }
+    }
+}
+
+#[test]
+fn a_server_warns_that_its_gossip_is_not_encrypted() {
+    let dir = Dir::new("plain-server");
+    let _server = Cell::start(&dir);
+    let warning = "\nwarning: this server's gossip is not encrypted (see --encrypt-key-file)\n";
+    let log = || std::fs::read_to_string(dir.path().join("cell.log")).unwrap();
+    wait_for("the server warns", || log().contains(warning).then_some(()));
 }
 
 #[test]

@@ -1,11 +1,15 @@
-//! What a starting node or chat tells its user: how others can join, and which port to open for a silent seed.
+//! What a starting member tells its user: how others can join, and which port to open for a silent seed.
 
 use std::collections::BTreeMap;
+use std::io::{self, Stderr, Write};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use rumormill::{EventKind, Instant, SEEDS_MAX, StreamFailure};
 
+use crate::program::rename;
+use crate::server_options::LogFormat;
+use crate::terminal::escape;
 use crate::wire::WireSettings;
 
 /// Reason why a node is not ready, while none of its seeds has answered.
@@ -17,11 +21,7 @@ const SILENT_AFTER: Duration = Duration::from_secs(3);
 #[must_use]
 pub fn lines(addr: SocketAddr, wire: &WireSettings, command: &str) -> Vec<String> {
     let has_key = wire.keyring.primary().is_some();
-    let encryption = match (has_key, wire.verify_outgoing) {
-        (true, true) => "is encrypted",
-        (true, false) => "is not encrypted, because --verify-outgoing is off",
-        (false, _) => "is not encrypted (see --encrypt-key-file)",
-    };
+    let encryption = describe_plaintext(wire).unwrap_or("is encrypted");
     let mut lines = vec![
         format!("this member's address is {addr}, and its gossip {encryption}"),
         format!("others join with: {command} --join {addr}"),
@@ -33,6 +33,36 @@ pub fn lines(addr: SocketAddr, wire: &WireSettings, command: &str) -> Vec<String
         lines.push("copy the key file to the other machine first".to_owned());
     }
     lines
+}
+
+/// Returns the words that follow "gossip" if a member sends it unencrypted, with the flag that decides this.
+#[must_use]
+pub fn describe_plaintext(wire: &WireSettings) -> Option<&'static str> {
+    match (wire.keyring.primary().is_some(), wire.verify_outgoing) {
+        (true, true) => None,
+        (true, false) => Some("is not encrypted, because --verify-outgoing is off"),
+        (false, _) => Some("is not encrypted (see --encrypt-key-file)"),
+    }
+}
+
+/// Prints a member's first lines to standard error, unless the log's level hides information.
+///
+/// `wrap` must return a writer that never blocks for long, because a standard error that nobody reads must not stop the member.
+pub fn print<W: Write>(
+    lines: &[String],
+    format: Option<LogFormat>,
+    wrap: fn(Stderr) -> io::Result<W>,
+) {
+    // A line of plain text would break the parser of a log in JSON.
+    if format == Some(LogFormat::Json) {
+        for line in lines {
+            tracing::info!("{line}");
+        }
+    } else if tracing::enabled!(tracing::Level::INFO) {
+        let text: String =
+            lines.iter().map(|line| escape(&rename(line)).into_owned() + "\n").collect();
+        let _ = wrap(io::stderr()).and_then(|mut out| out.write_all(text.as_bytes()));
+    }
 }
 
 /// Quotes a value for a shell.

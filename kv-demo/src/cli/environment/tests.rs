@@ -337,11 +337,12 @@ fn fsync_needs_a_data_directory() {
 }
 
 #[test]
-fn the_help_names_the_variables() {
+fn the_help_gives_the_rule_for_variables_once() {
     let line = ["kv-demo", "node", "--help"].map(Into::into).to_vec();
     let Err(ReadError::Usage(help)) = read(line, |_| None) else { panic!("help") };
     assert_eq!(help.kind(), ErrorKind::DisplayHelp);
-    assert!(help.to_string().contains("[env: KV_DEMO_BIND]"), "{help}");
+    let help = help.to_string();
+    assert!(help.contains("KV_DEMO_DATA_DIR") && !help.contains("[env: "), "{help}");
 }
 
 #[test]

@@ -29,7 +29,7 @@ const COMMON_FLAGS: [(&str, &[(&str, &str)]); 3] = [
     (
         "node",
         &[
-            ("config", "Configuration file, see below"),
+            ("config", "Configuration file; --help shows one"),
             ("name", "Unique name of this member [default: its address]"),
             ("check", "Validate and print the settings, then exit"),
             ("bind", "Gossip address, UDP and TCP [default: 0.0.0.0:7946]"),
@@ -45,7 +45,7 @@ const COMMON_FLAGS: [(&str, &[(&str, &str)]); 3] = [
     (
         "cell",
         &[
-            ("config", "Configuration file; `kv-demo node -h` shows one"),
+            ("config", "Configuration file; `node --help` shows one"),
             ("name", "Unique name of this member [default: its address]"),
             ("check", "Validate and print the settings, then exit"),
             ("expect", "Number of servers that start a new cell: 3 or 5"),
@@ -73,30 +73,19 @@ const COMMON_FLAGS: [(&str, &[(&str, &str)]); 3] = [
     ),
 ];
 
-const NODE_EXAMPLE: &str = r#"One file serves all machines. Its keys are the flags of `node` and `cell`:
-  [defaults]                   # every member; paths are relative to the file
-  join = ["10.0.0.1:7946", "10.0.0.2:7946"]       # any running members
-  encrypt_key_file = "keys"
-  [defaults.nodes]             # every node
-  data_dir = "node-data"
-  http = "127.0.0.1:30500"
-  [defaults.servers]           # every server of the cell, which provides locks
-  data_dir = "cell-data"
-  bind = "0.0.0.0:7947"        # leaves port 7946 to the machine's node
-  http = "0.0.0.0:8500"        # lets nodes on other machines reach the cell
-  http_token_file = "token"    # lock and cell commands need --token-file token
-  expect = 3
-  # Optional: a table [nodes.NAME] or [servers.NAME] for each member.
+const NODE_EXAMPLE: &str = "\
+Start a cluster of three nodes on one machine, each in a terminal of its own:
+  kv-demo node --bind 127.0.0.1:30001 --http 127.0.0.1:30501
+  kv-demo node --bind 127.0.0.1:30002 \\
+    --http 127.0.0.1:30502 --join 127.0.0.1:30001
+  kv-demo node --bind 127.0.0.1:30003 \\
+    --http 127.0.0.1:30503 --join 127.0.0.1:30001
 
-Create the secrets once, and copy them with the file to every machine:
-  (umask 077; kv-demo keygen > keys; kv-demo keygen > token)
-  kv-demo node --config cluster.toml --name node1      # on every machine
-  kv-demo cell --config cluster.toml --name server1    # on three machines
-  export KV_DEMO_ADDR=127.0.0.1:30500     # commands use this machine's node
-  kv-demo members
-  kv-demo service add web --port 8080
-  kv-demo lock --token-file token jobs/nightly -- ./nightly.sh
-"#;
+Use the store from a fourth terminal. A value needs a moment to spread:
+  kv-demo kv put color green --http 127.0.0.1:30501
+  sleep 1; kv-demo kv get color --http 127.0.0.1:30503
+  kv-demo members --watch --http 127.0.0.1:30501
+";
 
 const CELL_EXAMPLE: &str = "\
 Start a server on each of three machines, then use the cell:

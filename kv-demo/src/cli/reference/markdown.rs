@@ -14,7 +14,7 @@ const WIDTH: usize = 120;
 pub(super) const GENERATED: &str = "<!-- Generated from the source. To update: RUMORMILL_REWRITE=1 cargo test --workspace --bin kv-demo reference -->\n";
 
 const INTRODUCTION: &str = "\
-This page lists every command of the program with its arguments and flags. It has the same text as `--help` and the
+This page lists the program's commands with their arguments and flags. It has the same text as `--help` and the
 man pages. For a summary that fits one screen, run a command with `-h`.
 
 Packages install the program under two names, `kv-demo` and `rumormill`, and both names accept the same commands. Every
@@ -94,11 +94,20 @@ pub(super) fn is_connection_flag(flag: &Arg) -> bool {
 pub(super) fn commands(all: &Command) -> String {
     let mut page =
         format!("# Commands\n\n{GENERATED}\n{INTRODUCTION}\n| command | purpose |\n|---|---|\n");
-    let groups = text::command_groups(all);
+    let (lab, groups): (Vec<_>, Vec<_>) =
+        text::command_groups(all).into_iter().partition(|it| it.0 == LAB_GROUP);
     for command in groups.iter().flat_map(|(_, commands)| commands) {
         let (name, about) = (command.get_name(), inline(&text::sentence(&text::about(command))));
         page += &format!("| [`{name}`](#kv-demo-{name}) | {about} |\n");
     }
+    let lab =
+        lab.iter().flat_map(|(_, commands)| commands).map(|it| format!("`{}`", it.get_name()));
+    let lab = format!(
+        "The commands that [measure gossip](../how-to/experiment.md) are described by their `--help`: {}. Packages and the \
+         container image lack them, but `cargo install` includes them.",
+        lab.collect::<Vec<_>>().join(", ")
+    );
+    page += &format!("\n{}", wrap("", &lab));
     page += "\n## Common flags\n\nEach command below names those of these flags that it accepts.\n\n\
              - `--http <HOST:PORT,...>`: The [address](clients.md#addresses) of a node or of a cell's server.\n";
     let common = COMMON_FLAGS.map(|(long, command)| {
@@ -106,19 +115,13 @@ pub(super) fn commands(all: &Command) -> String {
         flags.find(|flag| flag.get_long() == Some(long)).unwrap()
     });
     page.extend(common.map(full_item));
-    let mut sections = Sections {
-        common: common.map(FlagText::new).into(),
-        node_flags: text::flags(all.find_subcommand("node").unwrap()).map(FlagText::new).collect(),
-        described: BTreeMap::new(),
-    };
+    let mut sections =
+        Sections { common: common.map(FlagText::new).into(), described: BTreeMap::new() };
     page += "\n## Connection flags\n\nEvery command that sends requests to a node or a cell accepts these flags.\n\n";
     let members = all.find_subcommand("members").unwrap();
     page.extend(text::flags(members).filter(|flag| is_connection_flag(flag)).map(full_item));
     for (heading, commands) in groups {
         page += &format!("\n## {heading}\n");
-        if heading == LAB_GROUP {
-            page += "\nPackages and the container image lack these commands. `cargo install` includes them.\n";
-        }
         page.extend(commands.into_iter().map(|command| sections.format(command)));
     }
     page
@@ -127,8 +130,6 @@ pub(super) fn commands(all: &Command) -> String {
 /// Writer of the commands' sections, which links to a text instead of repeating the text.
 struct Sections {
     common: Vec<FlagText>,
-    /// The flags of a node, which the configuration reference describes.
-    node_flags: Vec<FlagText>,
     /// Lists of values that have been described, each with the command in whose section it stands.
     described: BTreeMap<Vec<(String, String)>, String>,
 }
@@ -155,20 +156,12 @@ impl Sections {
 
     fn list_flags(&mut self, command: &Command) -> String {
         let (mut list, mut shared) = (String::new(), Vec::new());
-        let mut of_nodes = Vec::new();
         for flag in text::flags(command).filter(|flag| !is_connection_flag(flag)) {
             let text = FlagText::new(flag);
             match flag.get_long().filter(|_| self.is_common(&text)) {
                 Some(long) => shared.push(format!("`--{long}`")),
-                // An experiment passes these flags on to its nodes.
-                None if command.get_name() == "experiment" && self.is_node_flag(&text) => {
-                    of_nodes.push(format!("`--{}`", flag.get_long().unwrap()));
-                }
                 None => list += &self.item(command.get_bin_name().unwrap(), text),
             }
-        }
-        if !of_nodes.is_empty() {
-            list += &format!("- [As for a node](configuration.md): {}.\n", of_nodes.join(", "));
         }
         if text::flags(command).any(is_connection_flag) {
             shared.push("[connection flags](#connection-flags)".to_owned());
@@ -177,14 +170,6 @@ impl Sections {
             list += &format!("- [Common flags](#common-flags): {}.\n", shared.join(", "));
         }
         list
-    }
-
-    fn is_node_flag(&self, flag: &FlagText) -> bool {
-        self.node_flags.iter().any(|it| {
-            it.label == flag.label
-                && it.description == flag.description
-                && it.default == flag.default
-        })
     }
 
     fn is_common(&self, flag: &FlagText) -> bool {

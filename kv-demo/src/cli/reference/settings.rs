@@ -25,7 +25,7 @@ Every variable also works with the prefix `RUMORMILL_` instead of `KV_DEMO_`. If
 ";
 
 const FORMER_KEYS: &str = "
-The table `[defaults]` also accepts these older keys, which only nodes use:
+The table `[defaults]` also accepts these keys, which only nodes use:
 
 | key | same as |
 |---|---|

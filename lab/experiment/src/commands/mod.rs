@@ -53,7 +53,7 @@ pub enum LabCommand {
     /// sends (at ticks, at once), and then add pruning. The last two rows have the relays that members use without
     /// configured neighbours, by default and with --follow-paths. Each row has the time until the last node is reached, and the number of links
     /// that the copies cross. Without flags, 16 processes form a hypercube with links of 10 ms, and this takes
-    /// about two minutes.
+    /// about two and a half minutes.
     ///
     /// Matching can lose, too: try `--runtime sim --topology bus` with `--link-delay 0`, or with
     /// `--fail-node 8`.

@@ -59,7 +59,7 @@ impl fmt::Display for Place {
 #[derive(Debug, thiserror::Error)]
 pub enum Problem {
     /// The file does not exist.
-    #[error("no such file: name an existing one; `kv-demo node -h` shows an example")]
+    #[error("no such file: name an existing one; `kv-demo node --help` shows an example")]
     Missing,
     /// The file exists, but cannot be read.
     #[error("cannot be read ({reason}): make it a UTF-8 file that this user may read")]

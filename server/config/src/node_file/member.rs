@@ -134,7 +134,7 @@ fn read(path: &Path, query: &MemberQuery<'_>) -> Result<Option<MemberFile>, Conf
     match query.name {
         _ if is_server && !has_extension(path, "yaml") && !has_extension(path, "yml") => Ok(None),
         _ if is_server || !is_ini => Err(malformed(
-            "it has no table such as [defaults]: write it in TOML, not in YAML or JSON; `kv-demo node -h` shows an example",
+            "it has no table such as [defaults]: write it in TOML, not in YAML or JSON; `kv-demo node --help` shows an example",
         )),
         None => Ok(None),
         Some(name) => {

@@ -348,7 +348,7 @@ mod tests {
         assert_eq!(
             error.to_string(),
             "/nonexistent/ring.toml: no such file: name an existing one; \
-             `kv-demo node -h` shows an example"
+             `kv-demo node --help` shows an example"
         );
     }
 

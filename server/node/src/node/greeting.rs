@@ -1,32 +1,18 @@
 //! The lines with which a starting node tells its user how others can join.
 
-use std::io::{self, Write as _};
 use std::net::SocketAddr;
 
 use kv_config::greeting::{self, quoted};
-use kv_config::program::rename;
-use kv_config::server_options::{LogFormat, ServerOptions};
+use kv_config::server_options::ServerOptions;
 use kv_config::settings::{Settings, default_mode};
-use kv_config::terminal::escape;
 use kv_config::{Overrides, Preset};
+use rumormill_host::log_output::LogOutput;
 
 use super::setup::NodeSetup;
 
-/// Prints the lines to standard error, unless the log's level hides information.
 pub(super) fn greet(setup: &NodeSetup, options: &ServerOptions, addr: SocketAddr) {
     let lines = greeting::lines(addr, &setup.settings.wire, &invitation(setup, addr));
-    // A line of plain text would break the parser of a log in JSON.
-    if options.log_format == Some(LogFormat::Json) {
-        for line in &lines {
-            tracing::info!("{line}");
-        }
-    } else if tracing::enabled!(tracing::Level::INFO) {
-        let text: String =
-            lines.iter().map(|line| escape(&rename(line)).into_owned() + "\n").collect();
-        // A standard error that is closed, or that nobody reads, must not stop the node.
-        let print = move || io::stderr().write_all(text.as_bytes()).unwrap_or_default();
-        let _ = std::thread::Builder::new().name("greeting".to_owned()).spawn(print);
-    }
+    greeting::print(&lines, options.log_format, LogOutput::start);
 }
 
 /// Returns the command of another node, with the flags on which all nodes must agree, and without `--join`.

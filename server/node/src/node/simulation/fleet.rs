@@ -312,6 +312,7 @@ impl Fleet {
         };
         self.world.call(id, |ctl, process| {
             let settings = AppSettings {
+                is_log_json: false,
                 host: Box::new(process.host.clone()),
                 seeds,
                 seed_names,
