@@ -1,4 +1,19 @@
 //! Load and faults of a run.
+//!
+//! The bandwidth limit applies only from the first message onwards. Nodes join more aggressively here than in a real
+//! cluster, and the queues from joining would otherwise delay that message.
+//!
+//! Packet loss and churn are available only in virtual time. The experiment cannot control the losses of a real
+//! network, and a restarted node would be a different process.
+//!
+//! A churned node is down for 5 s. Churn therefore begins 5 s before the first measured message, which then finds as
+//! many nodes down as any later message.
+//!
+//! A payload must fit into one datagram. Classic gossip cannot carry larger payloads. The mode `matching` would fetch
+//! them over streams, where the traces do not record copies.
+//!
+//! Without `--rate`, the origin waits until the previous message has arrived or timed out, and until its window has
+//! ended.
 
 use core::fmt;
 use core::num::NonZeroU32;

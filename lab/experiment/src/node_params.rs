@@ -5,6 +5,14 @@
 //! record. Suppose that A and B find their links themselves, and write their records while they are silent. The relay
 //! route needs gossip ticks, so both state that they do not relay. They would then use trees for the whole run, while the
 //! members of a real cluster use relays. So each runtime has the record written under [`Phase::Advertising`].
+//!
+//! The presets `thesis` and `seed` rarely retransmit membership updates and have no push/pull exchanges, because
+//! membership never changes in the thesis. These settings do not suit nodes that find their own links. Such nodes
+//! announce their regions in membership updates, and relays skip a member if they disagree about its region. Nodes that
+//! find their own links therefore use memberlist's retransmissions and push/pull exchanges in every preset.
+//!
+//! Nodes are named after their addresses, which are longer for processes. A datagram that contains a name is therefore
+//! a few bytes longer.
 
 use core::time::Duration;
 

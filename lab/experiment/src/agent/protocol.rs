@@ -14,6 +14,8 @@
 //!
 //! The agent's first line is its hello. The form of that line never changes, so that any two versions can detect that
 //! they differ. Both sides send something every second, and each gives up after a longer silence.
+//!
+//! TCP can take minutes to report a dead connection, so the coordinator and its agents use their own timeouts.
 
 use std::net::IpAddr;
 use std::time::Duration;

@@ -1,4 +1,7 @@
 //! Evaluation of runs: the load of the links, the figures of each row, and the differences between rows.
+//!
+//! The command finds the busiest link of each broadcast, and then averages these loads. The alternative would be to
+//! average each link's load first and then take the maximum. That figure would fall as more broadcasts are measured.
 
 use super::log::{RunLog, Traffic};
 use super::network::Flow;

@@ -4,6 +4,8 @@
 //! datagram from A to C crosses two links and takes 20 ms, and two paths are equally short. A hash of the sender, the
 //! receiver and the number of the broadcast chooses between them, as equal-cost multipath routing does. So B and D each
 //! forward half of these datagrams, and processes and simulated nodes use the same paths.
+//!
+//! Always choosing the first path would overload some links of a hypercube, although all its links are equivalent.
 
 use core::time::Duration;
 use std::collections::VecDeque;

@@ -3,6 +3,9 @@
 //! Take the bus A – B – C with links of 10 ms and 1 Mbit/s, and two datagrams of 1 000 bytes that A sends to C at once.
 //! A needs 8 ms to transmit the first, which is whole at B after 18 ms and at C after 36 ms. The second waits for the
 //! first at A, and reaches C after 44 ms. Without a capacity both arrive after 20 ms.
+//!
+//! In virtual time, a link can also have a limited capacity, and datagrams then wait in unlimited queues. We do not
+//! drop datagrams from full queues, because the result would depend on a queue length that the user did not choose.
 
 use core::time::Duration;
 use std::collections::BTreeMap;

@@ -10,6 +10,11 @@
 //!
 //! A datagram from the first host to the second takes 10 ms, and one back 11 ms. The round trip from the second host to
 //! the third is missing, so that of the opposite direction counts. A fourth node would share the first host.
+//!
+//! A missing value in a matrix of round-trip times is taken from the opposite direction, and is never estimated from
+//! other paths. Measured round-trip times violate the triangle inequality, so a detour says little about the direct
+//! path. The matrix has its own flag, because a matrix without names looks like an adjacency list whose lines have
+//! equal length.
 
 use core::time::Duration;
 use std::path::PathBuf;

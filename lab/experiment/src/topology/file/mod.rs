@@ -14,6 +14,14 @@
 //!
 //! If all ids are numbers, nodes are sorted by them, otherwise by their first mention in the file. Experiments start at
 //! the first node. Links are undirected, and duplicates count once.
+//!
+//! The parser rejects an ambiguous file, because a wrong guess would silently measure another network.
+//!
+//! The parser silently drops directions, duplicate links and self-loops, because they do not affect gossip. Dropping a
+//! component or an ordinary link does affect gossip, so the user must request that with a flag.
+//!
+//! We wrote our own parsers for DOT and GML. The existing crates use recursion and copy data, so a crafted file could
+//! make them use unbounded stack and memory.
 
 mod build;
 mod delay;
