@@ -50,8 +50,9 @@ def start_cell(arguments, environment):
 
 def check(name, command, arguments, variables):
     """Checks that a node or a cell's server starts with these flags and variables."""
-    known = set(re.findall(r"\[env: (\w+)\]|(KV_DEMO_HTTP_TOKEN)", run(program, command, "--help")))
-    if strange := variables.keys() - {variable or secret for variable, secret in known}:
+    flags = re.findall(r"^ +--([\w-]+)", run(program, command, "--help"), re.MULTILINE)
+    known = {"KV_DEMO_" + flag.replace("-", "_").upper() for flag in flags} | {"KV_DEMO_HTTP_TOKEN"}
+    if strange := variables.keys() - known:
         sys.exit(f"{name}: the program knows no {', '.join(sorted(strange))}")
     if command == "node":
         run(program, "node", "--check", *arguments, env={**os.environ, **variables})

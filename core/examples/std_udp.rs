@@ -47,6 +47,10 @@ fn print(fact: &EventKind) {
         EventKind::Left { name, .. } => println!("{name} left"),
         EventKind::Failed { name, .. } => println!("{name} failed"),
         EventKind::SeedFailed { seed, reason, .. } => println!("cannot join {seed} yet: {reason}"),
+        EventKind::NameTaken { by } => println!("{by} has this name: start again with another"),
+        EventKind::RumorsMissed { origin, count, .. } => {
+            println!("missed {count} lines of {origin}")
+        }
         EventKind::Rumor { payload, .. } => {
             let origin = fact.origin().map_or_else(|| "somebody".to_owned(), ToString::to_string);
             // Another member's control characters must not reach the terminal.

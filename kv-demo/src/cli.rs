@@ -24,6 +24,7 @@ mod operate;
 mod reference;
 mod server;
 mod services;
+mod setting_name;
 mod tls;
 mod top;
 pub(crate) mod values;

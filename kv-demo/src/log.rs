@@ -73,11 +73,12 @@ pub(crate) fn init(flag: Option<LogLevel>, default: LogLevel, format: Option<Log
     tracing_subscriber::registry().with(lines).with(filter).init();
 }
 
-/// Shows the library's record "node starts" only at the debug level, because the program's first lines give the same addresses.
+/// Shows the library's record "node starts" only at the debug level, because the first lines of a node or a server give
+/// the same name and addresses. A filter that names the record's target is obeyed.
 fn hide_start_record(filter: Targets) -> Targets {
     const TARGET: &str = "rumormill_mio::bound";
     let is_shown = |level| filter.would_enable(TARGET, &level);
-    if is_shown(Level::INFO) && !is_shown(Level::DEBUG) {
+    if is_shown(Level::INFO) && !is_shown(Level::DEBUG) && filter.iter().all(|it| it.0 != TARGET) {
         filter.with_target(TARGET, Level::WARN)
     } else {
         filter

@@ -5,7 +5,7 @@ mod membership;
 mod redis_port;
 mod seeds;
 
-use std::io;
+use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use kv_config::keys::{KeyFile, KeyStore};
 use kv_config::member_role::ROTATES_KEYS;
 use kv_config::resolve::Resolver;
 use kv_config::secret::{Secret, SecretError};
-use kv_config::server_options::ServerOptions;
+use kv_config::server_options::{LogFormat, ServerOptions};
 use kv_config::settings::{Settings, with_follow_paths};
 use kv_config::signals;
 use kv_config::{Preset, Seed, greeting};
@@ -288,13 +288,7 @@ async fn serve(
     }
     let http_port = http::serve_with(listener, &server, options, extra_options)?;
     let redis = redis.map(|redis| redis.open(&server)).transpose()?;
-    let (gossip, peers, clients) =
-        (server.cluster().local_addr(), server.peer_addr(), http_port.addr());
-    tracing::info!(%gossip, %peers, %clients, "the server runs; it serves when the cell has a leader");
-    if let Some(plaintext) = greeting::describe_plaintext(&setup.settings.wire) {
-        let warning = format!("warning: this server's gossip {plaintext}");
-        greeting::print(&[warning], extra.server.log_format, LogOutput::start);
-    }
+    announce_start(&server, http_port.addr(), setup, extra.server.log_format);
     follow_names(server.cluster(), &setup.resolver, &setup.seeds);
     let called = server.called().to_vec();
     tokio::spawn(forget_start_addresses(server.handle(), server.cluster().clone(), called));
@@ -377,6 +371,27 @@ async fn stop(server: Server, http_port: HttpPort, redis: Option<RedisPort>, poo
         }
     };
     tokio::join!(server.stop(), leave_wan);
+}
+
+/// Logs the server's name and addresses, and warns if its gossip is not encrypted.
+fn announce_start(
+    server: &Server,
+    clients: SocketAddr,
+    setup: &CellSetup,
+    format: Option<LogFormat>,
+) {
+    let (gossip, peers) = (server.cluster().local_addr(), server.peer_addr());
+    let (name, advertised) =
+        server.cluster().call(|node, _| (node.local().name.clone(), node.local().addr));
+    tracing::info!(%gossip, %peers, %clients, %name, %advertised, "the server runs; it serves when the cell has a leader");
+    let Some(plaintext) = greeting::describe_plaintext(&setup.settings.wire) else { return };
+    if format == Some(LogFormat::Json) {
+        tracing::warn!("this server's gossip {plaintext}");
+    } else if tracing::enabled!(tracing::Level::WARN) {
+        // This is a plain line like a node's, so that a search for WARN in a healthy server's log still finds nothing.
+        let line = format!("warning: this server's gossip {plaintext}\n");
+        let _ = LogOutput::start(io::stderr()).and_then(|mut out| out.write_all(line.as_bytes()));
+    }
 }
 
 /// Joins the pool of all datacentres, with the same gossip settings but the timing of the profile `wan`.

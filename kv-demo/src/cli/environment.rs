@@ -16,7 +16,7 @@ use clap::builder::Resettable;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, Error, FromArgMatches as _, ValueHint};
-use kv_config::program::{self, VARIABLE_PREFIX};
+use kv_config::program;
 use kv_config::text_file::{expand_home, unquoted};
 use kv_config::{
     ConfigError, FileFlag, MemberFile, MemberKind, MemberQuery, Place, Problem, read_switch,
@@ -24,7 +24,7 @@ use kv_config::{
 
 use super::client::{ADDR, ClientSettings};
 use super::help::{self, brief, groups};
-use super::server::SettingName;
+use super::setting_name::{SettingName, variable_name};
 use super::{Cli, Command as CliCommand};
 
 /// Commands that run a server.
@@ -121,10 +121,6 @@ pub(crate) fn read(
 pub(super) fn settings(server: &Command) -> impl Iterator<Item = (&Arg, &str)> {
     let flags = server.get_arguments().filter_map(|flag| Some((flag, flag.get_long()?)));
     flags.filter(|(flag, long)| !flag.is_hide_set() && !["check", "help"].contains(long))
-}
-
-pub(super) fn variable_name(long: &str) -> String {
-    format!("{VARIABLE_PREFIX}{}", long.replace('-', "_").to_uppercase())
 }
 
 /// Changes the flags of the commands that run a server, and `--http` of those that ask one.

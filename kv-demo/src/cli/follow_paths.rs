@@ -6,7 +6,8 @@
 use kv_config::settings::Settings;
 use kv_config::{Mode, Overrides, Preset};
 
-use super::server::{ServerArgs, SettingName};
+use super::server::ServerArgs;
+use super::setting_name::SettingName;
 
 /// Error for a setting beside which `--follow-paths` has no effect: one line that names the fix.
 #[derive(Debug, thiserror::Error)]

@@ -2,7 +2,6 @@
 //! belongs in [`ServerOptions`].
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
@@ -16,6 +15,7 @@ use kv_node::resp::{Memory, Policy, TlsFiles};
 
 use super::access::AccessArgs;
 use super::gossip_addr::{AddrLookup, GossipAddr, GossipAddrError};
+use super::setting_name::SettingName;
 use super::tls::HttpTlsArgs;
 use super::values::{self, Listed, unlisted};
 
@@ -69,53 +69,6 @@ pub(super) struct ServerArgs {
     /// The settings that the command line or the environment gives, by the long names of their flags.
     #[arg(skip)]
     pub(super) sources: BTreeMap<String, SettingName>,
-}
-
-/// The name under which the user has given a setting, which errors repeat.
-#[derive(Clone, Debug)]
-pub(super) enum SettingName {
-    /// A flag, by its long name without the dashes.
-    Flag(String),
-    /// An environment variable, by the long name of its flag.
-    Variable(String),
-    /// A key of the configuration file.
-    Key(String),
-}
-
-impl SettingName {
-    pub(super) const fn is_key(&self) -> bool {
-        matches!(self, Self::Key(_))
-    }
-
-    /// Returns the name that the setting with the flag `long` would have in the same source.
-    pub(super) fn sibling(&self, long: &str) -> Self {
-        match self {
-            Self::Flag(_) => Self::Flag(long.to_owned()),
-            Self::Variable(_) => Self::Variable(long.to_owned()),
-            Self::Key(_) => Self::Key(long.replace('-', "_")),
-        }
-    }
-
-    /// Formats the setting with a value, in the syntax of its source.
-    pub(super) fn with_value(&self, value: &str) -> String {
-        match self {
-            Self::Flag(_) => format!("{self} {value}"),
-            Self::Variable(_) => format!("{self}={value}"),
-            Self::Key(_) => format!("{self} = \"{value}\""),
-        }
-    }
-}
-
-impl fmt::Display for SettingName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Flag(long) => write!(f, "--{long}"),
-            Self::Variable(long) => f.write_str(&kv_config::program::variable_name(
-                &super::environment::variable_name(long),
-            )),
-            Self::Key(key) => f.write_str(key),
-        }
-    }
 }
 
 impl ServerArgs {

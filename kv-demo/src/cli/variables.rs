@@ -6,7 +6,8 @@ use kv_config::text_file::unquoted;
 use kv_config::{HTTP_TOKEN, RESP_PASSWORD};
 
 use super::client::{self, ADDR};
-use super::environment::{SERVERS, settings, variable_name};
+use super::environment::{SERVERS, settings};
+use super::setting_name::variable_name;
 use super::{help, import};
 
 /// Variables that hold a secret. They have no flag, because every user of a machine can see command lines.

@@ -109,7 +109,8 @@ fn started_as_rumormill_the_program_calls_itself_so() {
     for (line, expected) in [
         ("--version", "NAME 0."),
         ("--help", "Usage: NAME <COMMAND>"),
-        ("node --help", "  NAME members --watch"),
+        ("node -h", "  NAME members --watch"),
+        ("node --help", "  NAME cell --config"),
         ("keys install --help", "`NAME keygen`"),
         ("nod", "Usage: NAME"),
         ("completion fish", "complete -c NAME"),

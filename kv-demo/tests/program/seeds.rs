@@ -150,6 +150,7 @@ fn only_a_log_in_json_or_at_the_debug_level_repeats_the_start_lines() {
             Node::start(&dir, &format!("peer-of-{name}"), &["--join", &node.gossip.to_string()]);
         let log =
             wait_for("the peer joins", || Some(node.log()).filter(|log| log.contains("peer-of-")));
+        assert!(log.contains(&format!("this member is called {name}, and is bound to")), "{log}");
         for record in ["node starts", "this node has started"] {
             assert_eq!(log.contains(record), !flags.is_empty(), "{record}: {log}");
         }
@@ -163,6 +164,7 @@ fn a_server_warns_that_its_gossip_is_not_encrypted() {
     let warning = "\nwarning: this server's gossip is not encrypted (see --encrypt-key-file)\n";
     let log = || std::fs::read_to_string(dir.path().join("cell.log")).unwrap();
     wait_for("the server warns", || log().contains(warning).then_some(()));
+    assert!(log().contains(" name=a advertised=127.0.0.1:"), "{}", log());
 }
 
 #[test]

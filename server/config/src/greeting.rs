@@ -1,15 +1,11 @@
 //! What a starting member tells its user: how others can join, and which port to open for a silent seed.
 
 use std::collections::BTreeMap;
-use std::io::{self, Stderr, Write};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use rumormill::{EventKind, Instant, SEEDS_MAX, StreamFailure};
 
-use crate::program::rename;
-use crate::server_options::LogFormat;
-use crate::terminal::escape;
 use crate::wire::WireSettings;
 
 /// Reason why a node is not ready, while none of its seeds has answered.
@@ -42,26 +38,6 @@ pub fn describe_plaintext(wire: &WireSettings) -> Option<&'static str> {
         (true, true) => None,
         (true, false) => Some("is not encrypted, because --verify-outgoing is off"),
         (false, _) => Some("is not encrypted (see --encrypt-key-file)"),
-    }
-}
-
-/// Prints a member's first lines to standard error, unless the log's level hides information.
-///
-/// `wrap` must return a writer that never blocks for long, because a standard error that nobody reads must not stop the member.
-pub fn print<W: Write>(
-    lines: &[String],
-    format: Option<LogFormat>,
-    wrap: fn(Stderr) -> io::Result<W>,
-) {
-    // A line of plain text would break the parser of a log in JSON.
-    if format == Some(LogFormat::Json) {
-        for line in lines {
-            tracing::info!("{line}");
-        }
-    } else if tracing::enabled!(tracing::Level::INFO) {
-        let text: String =
-            lines.iter().map(|line| escape(&rename(line)).into_owned() + "\n").collect();
-        let _ = wrap(io::stderr()).and_then(|mut out| out.write_all(text.as_bytes()));
     }
 }
 

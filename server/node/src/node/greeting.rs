@@ -1,18 +1,41 @@
 //! The lines with which a starting node tells its user how others can join.
 
+use std::io::{self, Write as _};
 use std::net::SocketAddr;
 
 use kv_config::greeting::{self, quoted};
-use kv_config::server_options::ServerOptions;
+use kv_config::program::rename;
+use kv_config::server_options::{LogFormat, ServerOptions};
 use kv_config::settings::{Settings, default_mode};
+use kv_config::terminal::escape;
 use kv_config::{Overrides, Preset};
 use rumormill_host::log_output::LogOutput;
 
 use super::setup::NodeSetup;
 
-pub(super) fn greet(setup: &NodeSetup, options: &ServerOptions, addr: SocketAddr) {
-    let lines = greeting::lines(addr, &setup.settings.wire, &invitation(setup, addr));
-    greeting::print(&lines, options.log_format, LogOutput::start);
+/// Prints the lines to standard error, unless the log's level hides information. `addr` is the advertised address.
+pub(super) fn greet(
+    setup: &NodeSetup,
+    options: &ServerOptions,
+    name: &str,
+    [addr, bound]: [SocketAddr; 2],
+) {
+    let mut lines = greeting::lines(addr, &setup.settings.wire, &invitation(setup, addr));
+    // The other lines give only the advertised address, which usually is the name and the bound address too.
+    if name != addr.to_string() || bound != addr {
+        lines.insert(0, format!("this member is called {name}, and is bound to {bound}"));
+    }
+    // A line of plain text would break the parser of a log in JSON.
+    if options.log_format == Some(LogFormat::Json) {
+        for line in &lines {
+            tracing::info!("{line}");
+        }
+    } else if tracing::enabled!(tracing::Level::INFO) {
+        let text: String =
+            lines.iter().map(|line| escape(&rename(line)).into_owned() + "\n").collect();
+        // A standard error that is closed, or that nobody reads, must not stop the node.
+        let _ = LogOutput::start(io::stderr()).and_then(|mut out| out.write_all(text.as_bytes()));
+    }
 }
 
 /// Returns the command of another node, with the flags on which all nodes must agree, and without `--join`.
