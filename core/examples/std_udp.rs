@@ -49,7 +49,7 @@ fn print(fact: &EventKind) {
         EventKind::SeedFailed { seed, reason, .. } => println!("cannot join {seed} yet: {reason}"),
         EventKind::NameTaken { by } => println!("{by} has this name: start again with another"),
         EventKind::RumorsMissed { origin, count, .. } => {
-            println!("missed {count} lines of {origin}")
+            println!("missed {count} lines of {origin}");
         }
         EventKind::Rumor { payload, .. } => {
             let origin = fact.origin().map_or_else(|| "somebody".to_owned(), ToString::to_string);
