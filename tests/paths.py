@@ -127,7 +127,9 @@ def wait_for_regions(nodes: Sequence[Node]) -> None:
     for node in nodes:
         node.wait_ready()
     wait_until(
-        lambda: all(node.metrics().value("rumormill_hubs") == len(nodes) for node in nodes), "each node has a region", timeout=90
+        lambda: all(node.metrics().value("rumormill_hubs") == len(nodes) for node in nodes),
+        "each node has a region",
+        timeout=90,
     )
 
 
