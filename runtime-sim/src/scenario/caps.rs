@@ -6,8 +6,9 @@ use core::fmt;
 
 use rumormill::{Config, Node};
 
-use super::Scenario;
 use super::class::Class;
+use super::listener::MESSAGE_LEN;
+use super::{BROADCASTS_DRAWN_MAX, Scenario};
 
 /// Room reserved for members that an attacker invents, as a multiple of the number that one attack can invent.
 const GHOSTS_EACH: usize = 4;
@@ -19,7 +20,7 @@ const EVENTS_MAX: usize = 14;
 const BUFFERS_MIN: usize = 4_096;
 /// Maximum encoded size of one member in a push/pull, in bytes. A test verifies this value.
 const MEMBER_BYTES: usize = 160;
-/// Size of a push/pull without its member list, in bytes. This includes the application's broadcasts.
+/// Size of a push/pull without its member list, in bytes. This includes up to `BROADCASTS_DRAWN_MAX` broadcasts.
 const EXCHANGE_BYTES: usize = 2_000;
 
 /// The lowered limits of a scenario. `None` keeps the default.
@@ -36,9 +37,11 @@ impl Caps {
         let nodes = scenario.nodes;
         let are_ghosts = scenario.faults.has(Class::Ghosts) || scenario.faults.has(Class::Replay);
         let ghosts = if are_ghosts { GHOSTS_EACH * nodes.min(GHOSTS_MAX) } else { 0 };
+        let further = scenario.broadcasts.saturating_sub(BROADCASTS_DRAWN_MAX);
+        let rest = EXCHANGE_BYTES + usize::try_from(further).unwrap_or_default() * MESSAGE_LEN;
         // The stream buffers must hold at least one whole push/pull. Incoming streams may use only seven eighths of
         // the buffers, hence the factor 8/7.
-        let exchange = ((nodes + ghosts) * MEMBER_BYTES + EXCHANGE_BYTES) * 8 / 7 + 1;
+        let exchange = ((nodes + ghosts) * MEMBER_BYTES + rest) * 8 / 7 + 1;
         let drawn = |class: Class, least: usize, more: usize| {
             let mut rng = class.rng(scenario.seed);
             // Skip the number that `Classes::draw` has used.
@@ -96,7 +99,22 @@ mod tests {
     use rumormill::{BootEpoch, Identity, Incarnation, Instant};
 
     use crate::scenario::listener::tags;
-    use crate::scenario::numbered;
+    use crate::scenario::{BROADCASTS_MAX, numbered};
+
+    #[test]
+    fn small_buffers_hold_the_state_of_an_application_that_has_every_broadcast() {
+        let drawn = (0..200).map(Scenario::draw);
+        let small: Vec<Scenario> = drawn.filter(|it| it.faults.has(Class::SmallBuffers)).collect();
+        assert!(!small.is_empty());
+        for mut scenario in small {
+            for broadcasts in [scenario.broadcasts, BROADCASTS_MAX] {
+                scenario.broadcasts = broadcasts;
+                let served = Caps::of(&scenario).stream_bytes.unwrap() * 7 / 8;
+                let state = usize::try_from(broadcasts).unwrap() * MESSAGE_LEN;
+                assert!(served > state + scenario.nodes * MEMBER_BYTES, "{scenario}");
+            }
+        }
+    }
 
     #[test]
     fn a_member_of_a_list_takes_no_more_than_is_reckoned() {

@@ -66,6 +66,8 @@ pub const NODES_MAX: usize = 1_000;
 pub const CRASHES_MAX: u64 = 1_000;
 /// Maximum number of broadcasts: each push/pull of a node lists all that the node has received.
 pub const BROADCASTS_MAX: u64 = 1_000;
+/// Limit on the number of broadcasts that a seed draws, not counting [`PATH_BROADCASTS`].
+const BROADCASTS_DRAWN_MAX: u64 = 30;
 /// Maximum number of user actions other than short broadcasts.
 const ERRANDS_MAX: u64 = 30;
 /// Number of further broadcasts in scenarios whose members follow paths.
@@ -148,7 +150,7 @@ impl Scenario {
         let network = Network { latency, jitter, ..Network::default() };
         let faults_for = Duration::from_secs(10 + rng.below(50));
         let crashes = 1 + rng.below(nodes as u64 / 2 + 1);
-        let broadcasts = rng.below(30);
+        let broadcasts = rng.below(BROADCASTS_DRAWN_MAX);
         let guard = Guard {
             label: if rng.below(2) == 0 { "" } else { "blue" },
             is_encrypted: rng.below(3) == 0,
