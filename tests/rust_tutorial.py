@@ -167,9 +167,9 @@ def follow_readme(shell: Shell) -> None:
     ada, bob = members
     ada.wait_for_line("^bob joined")
     bob.wait_for_line("^ada joined")
-    for sender, receiver in ((ada, bob), (bob, ada)):
-        sender.type(f"hello from {sender.name}\n")
-        receiver.wait_for_line(f"^{sender.name}: hello from {sender.name}")
+    for name, sender, receiver in (("ada", ada, bob), ("bob", bob, ada)):
+        sender.type(f"hello from {name}\n")
+        receiver.wait_for_line(f"^{name}: hello from {name}")
 
 
 def copy_repository(clone: Path) -> None:
