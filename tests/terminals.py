@@ -22,7 +22,7 @@ class Job:
         self.shell, self.terminal = pty.fork()
         if self.shell == 0:
             # A test run in the background may have inherited these signals as ignored.
-            for number in signal.SIGINT, signal.SIGHUP:
+            for number in signal.SIGINT, signal.SIGQUIT, signal.SIGHUP:
                 signal.signal(number, signal.SIG_DFL)
             os.chdir(context.folder)
             os.execvpe("bash", ["bash", "--norc", "-i"], {**os.environ, "HISTFILE": str(context.folder / "history")})
@@ -57,6 +57,20 @@ def foreground(context: Context) -> None:
     job.expect_end()
 
 
+def foreground_that_ignores_keys(context: Context) -> None:
+    """A node in the foreground ends with its terminal, even if it ignores the same signals as a script's background job."""
+    job = Job(context, "trap '' INT QUIT; {} >n.log 2>&1")
+    job.close_terminal()
+    job.expect_end()
+
+
+def foreground_without_input(context: Context) -> None:
+    """The same holds for a node that ignores only Ctrl-C, and does not read from its terminal."""
+    job = Job(context, "trap '' INT; {} </dev/null >n.log 2>&1")
+    job.close_terminal()
+    job.expect_end()
+
+
 def background_on_screen(context: Context) -> None:
     """A background job that writes to its terminal ends with the terminal."""
     job = Job(context, "{} &")
@@ -79,4 +93,11 @@ def background_of_script(context: Context) -> None:
 
 
 if __name__ == "__main__":
-    main(foreground, background_on_screen, background_with_log, background_of_script)
+    main(
+        foreground,
+        foreground_that_ignores_keys,
+        foreground_without_input,
+        background_on_screen,
+        background_with_log,
+        background_of_script,
+    )

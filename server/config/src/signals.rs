@@ -306,10 +306,18 @@ mod system {
     /// A background job with a log file survives a logout. Each later `SIGHUP` is then an operator's request to reload.
     fn is_tied_to_terminal() -> bool {
         let Ok(terminal) = fs::File::open("/dev/tty") else { return false };
-        // A script's background job stays in the script's process group. The shell marks such a job by ignoring `SIGINT`.
-        let is_foreground =
-            tcgetpgrp(&terminal) == Ok(getpgrp()) && !is_ignored(SignalKind::interrupt());
+        let is_foreground = tcgetpgrp(&terminal) == Ok(getpgrp()) && !is_background_job_of_script();
         is_foreground || io::stdout().is_terminal() || io::stderr().is_terminal()
+    }
+
+    /// Whether the process looks like a job that a script has started with `&`, and that stays in the script's process group.
+    ///
+    /// A POSIX shell makes such a job ignore `SIGINT` and `SIGQUIT`, and takes the terminal away from its standard input.
+    /// All three marks must be present, because a wrapper may also make a process in the foreground ignore those signals.
+    fn is_background_job_of_script() -> bool {
+        is_ignored(SignalKind::interrupt())
+            && is_ignored(SignalKind::quit())
+            && !io::stdin().is_terminal()
     }
 
     /// Bit mask of ignored signals, from Linux's `/proc/self/status`; the lowest bit is signal 1. On other
