@@ -312,7 +312,7 @@ mod system {
 
     /// Whether the process looks like a job that a script has started with `&`, and that stays in the script's process group.
     ///
-    /// A POSIX shell makes such a job ignore `SIGINT` and `SIGQUIT`, and takes the terminal away from its standard input.
+    /// A shell makes such a command ignore `SIGINT` and `SIGQUIT`, and redirects its standard input from `/dev/null`.
     /// All three marks must be present, because a wrapper may also make a process in the foreground ignore those signals.
     fn is_background_job_of_script() -> bool {
         is_ignored(SignalKind::interrupt())
