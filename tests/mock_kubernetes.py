@@ -78,7 +78,7 @@ class Pod:
         self.port = next(it["containerPort"] for it in self.container["ports"] if it["name"] == self.probe["port"])
         self.mounts = {it["mountPath"]: self.find_volume(owner, it["name"]) for it in self.container["volumeMounts"]}
         self.create_network()
-        variables = [f"{name}={self.map_paths(value)}" for name, value in self.read_variables().items()]
+        variables = [f"{name}={value}" for name, value in self.read_variables().items()]
         self.inside = ["nsenter", f"--target={self.sandbox.pid}", "--net", shutil.which("env"), "-i", *variables]
         words = [*self.container.get("command", cluster.entrypoint)[1:], *self.container["args"]]
         command = [self.program, *map(self.map_paths, words)]
@@ -117,11 +117,13 @@ class Pod:
         return re.sub(r"(?:^|(?<==))/\w+", lambda found: str(self.mounts[found[0]]), word)
 
     def read_variables(self) -> dict[str, str]:
-        variables = dict(self.cluster.image_variables)
+        variables = {name: self.map_paths(value) for name, value in self.cluster.image_variables.items()}
         for entry in self.container["env"]:
             if "value" in entry:
-                variables[entry["name"]] = re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], entry["value"])
+                value = self.map_paths(entry["value"])
+                variables[entry["name"]] = re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], value)
             elif (value := self.read_reference(entry["valueFrom"])) is not None:
+                # A secret is no path, although one generated token in 64 begins with a slash.
                 variables[entry["name"]] = value
         return variables
 
