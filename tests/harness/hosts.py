@@ -9,6 +9,7 @@ from typing import Any
 from .checks import TIMEOUT_S, expect, wait_until
 from .commands import Output, Word, run
 from .namespaces import enter_namespaces
+from .node import IN_MEMORY
 from .process import Process
 from .scenarios import Context
 from .skipping import require_programs
@@ -17,7 +18,7 @@ HTTP_ADDRESS = "127.0.0.1:30500"
 
 
 class Host:
-    """A network namespace that runs one member, with the default ports."""
+    """A network namespace that runs one member, with the default ports. A node without `--data-dir` is in memory."""
 
     def __init__(self, context: Context, number: int) -> None:
         self.context, self.number = context, number
@@ -25,7 +26,8 @@ class Host:
         own = os.readlink("/proc/self/ns/net")
         wait_until(lambda: os.readlink(f"/proc/{self.pid}/ns/net") != own, "the namespace exists")
         self.wrapper: list[Word] = ["nsenter", "--target", self.pid, "--net"]
-        self.member = Process([context.program], context.folder / f"host{number}.log", wrapper=self.wrapper)
+        log_path = context.folder / f"host{number}.log"
+        self.member = Process([context.program], log_path, env=IN_MEMORY, wrapper=self.wrapper)
         self.data_dir = context.folder / f"data{number}"
         self.shell("ip link set lo up")
 

@@ -12,12 +12,18 @@ from .ports import free_ports
 from .process import Process
 from .redis_client import Redis
 
+# Tells a node to keep its store in memory. Releases before 0.2.0 reject the flag `--in-memory`, but only warn of this variable.
+IN_MEMORY = {"KV_DEMO_IN_MEMORY": "true"}
+
 
 class Node(Process):
     """`kv-demo node`, which keeps its ports across restarts. A change of an attribute takes effect at the next start.
 
     `ports` are those for gossip, HTTP and Redis clients; by default they are free ones. Without `data_dir`, the node keeps
     nothing on disk. The log is `NAME.log` in `folder`.
+
+    A new node refuses clients until it has loaded the store from another node, or has been alone for 10 s, so call
+    `wait_ready` before the first read or write. A node that stays alone can skip that wait with the flag `--dev`.
     """
 
     subcommand = "node"
@@ -71,6 +77,9 @@ class Node(Process):
         for seed in self.join:
             words += ["--join", seed if isinstance(seed, str) else seed.gossip_address]
         return words + self.flags
+
+    def environment(self) -> dict[str, str]:
+        return self.env if self.data_dir else IN_MEMORY | self.env
 
     def request(
         self, method: str, path: str, body: Body = None, headers: Mapping[str, str] | None = None, timeout: float = 10

@@ -39,6 +39,10 @@ class Process:
     def command_line(self) -> list[Word]:
         return self.command
 
+    def environment(self) -> dict[str, str]:
+        """Returns the variables that the next run gets in addition to those of the test."""
+        return self.env
+
     def start(self, *flags: Word) -> None:
         """Starts the process and does not wait for it. The `flags` are added for this run only."""
         expect(not self.is_running, f"the process of {self.log_path.name} is running already")
@@ -49,7 +53,7 @@ class Process:
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                env={**os.environ, **self.env},
+                env={**os.environ, **self.environment()},
                 user=self.user,
                 group=self.user,
                 extra_groups=None if self.user is None else [],
