@@ -33,7 +33,7 @@ def start_node(kv, folder, number):
     services.mkdir()
     all_ = [{"name": f"web{name}", "port": 80, "address": addr(number, name)} for name in range(NAMES)]
     (services / "all.json").write_text(json.dumps({"services": all_}))
-    command = [kv, "node", "--name", f"n{number}", "--bind", f"127.0.0.1:{GOSSIP + number}"]
+    command = [kv, "node", "--in-memory", "--name", f"n{number}", "--bind", f"127.0.0.1:{GOSSIP + number}"]
     command += ["--http", f"127.0.0.1:{HTTP + number}", "--services", services]
     command += ["--dns", f"127.0.0.1:{NODE}"] if number == 0 else ["--join", f"127.0.0.1:{GOSSIP}"]
     with open(folder / f"node-{number}.log", "w") as log:

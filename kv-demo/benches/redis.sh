@@ -28,8 +28,9 @@ pids+=($!)
     --fsync everysec >/dev/null 2>"$work/ours.log" &
 pids+=($!)
 for port in 17379 17380; do
-    for _ in $(seq 100); do
-        if [ "$(redis-cli -p "$port" ping 2>/dev/null)" = PONG ]; then continue 2; fi
+    # A first node serves only after it has waited 10 s for other members.
+    for _ in $(seq 300); do
+        if [ "$(redis-cli -p "$port" dbsize 2>/dev/null)" = 0 ]; then continue 2; fi
         sleep 0.1
     done
     echo "nothing answers on port $port" >&2

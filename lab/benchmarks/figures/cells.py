@@ -4,7 +4,7 @@ import re
 
 from .bench import ROOT, Bench, BenchmarkError
 from .nodes import PIPELINES
-from .section import GO, REDIS_BENCHMARK, REDIS_SERVER, Section, require_program
+from .section import ETCD, GO, REDIS_BENCHMARK, REDIS_SERVER, Section, require_program
 from .text import find, format_number, format_rate, format_ratio, format_table, read_rows
 
 # The commands, and the server to which they are sent.
@@ -79,7 +79,7 @@ def measure_redis_memory(bench: Bench) -> list[str]:
     return [format_table(["Key", *columns], rows)]
 
 
-ETCD_NEEDS = [GO, require_program("etcd", "etcd-server"), require_program("curl", "curl")]
+ETCD_NEEDS = [GO, ETCD, require_program("curl", "curl")]
 SECTIONS = [
     Section("etcd", measure_etcd, minutes=2, needs=ETCD_NEEDS),
     Section("cell-redis", measure_redis, minutes=3, needs=[REDIS_SERVER, REDIS_BENCHMARK]),

@@ -4,8 +4,8 @@ import os
 from pathlib import Path
 
 from .bench import ROOT, Bench
-from .section import IP, REDIS_BENCHMARK, REDIS_SERVER, ROOT_USER, Section, Tool, require_program
-from .text import find, format_number, format_rate, format_ratio, format_table
+from .section import ETCD, GO, IP, REDIS_BENCHMARK, REDIS_SERVER, ROOT_USER, Section, Tool, require_program
+from .text import find, format_number, format_rate, format_ratio, format_table, read_rows
 
 RELEASE_VARIABLE = "RUMORMILL_BESIDE"
 RELEASE = Tool(
@@ -53,6 +53,16 @@ def measure_throughput(bench: Bench) -> list[str]:
     return [format_table(["Command", *PIPELINES], rows)]
 
 
+def measure_durable_writes(bench: Bench) -> list[str]:
+    output = bench.run(ROOT / "kv-demo/benches/durable_writes.py", bench.locate("kv-demo"))
+    rows = []
+    for clients, system, rate, *cells in read_rows(output):
+        ratios = [format_ratio(median, rounds) for median, rounds in (cell.split(": ") for cell in cells)]
+        rows.append([clients, system, format_rate(float(rate)), *ratios])
+    header = ["Clients", "System", "Writes per second", "Ratio to Redis (range)", "Ratio to etcd (range)"]
+    return [format_table(header, rows)]
+
+
 def measure_tombstones(bench: Bench) -> list[str]:
     released = Path(os.environ[RELEASE_VARIABLE]).resolve()
     # The script has more scenarios than the tables have columns.
@@ -83,6 +93,7 @@ def measure_services(bench: Bench) -> list[str]:
 SECTIONS = [
     Section("store-memory", measure_memory, minutes=1, builds="a Cargo example", needs=[REDIS_SERVER]),
     Section("store-throughput", measure_throughput, minutes=4, needs=[REDIS_SERVER, REDIS_BENCHMARK]),
+    Section("durable-writes", measure_durable_writes, minutes=3, needs=[GO, ETCD, REDIS_SERVER, REDIS_BENCHMARK]),
     Section("store-tombstones", measure_tombstones, minutes=16, needs=[ROOT_USER, IP, RELEASE]),
     Section("services", measure_services, minutes=1, needs=[ROOT_USER, IP, require_program("nft", "nftables")]),
 ]

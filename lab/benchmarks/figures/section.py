@@ -50,6 +50,7 @@ def has_firmware_target() -> bool:
 ROOT_USER = Tool("root", "run this section with sudo", lambda: os.geteuid() == 0)
 GO = Tool("go", "install Go from https://go.dev/dl/", lambda: shutil.which("go") is not None)
 FIRMWARE_TARGET = Tool("the Cortex-M target", "rustup target add thumbv7em-none-eabihf", has_firmware_target)
+ETCD = require_program("etcd", "etcd-server")
 IP = require_program("ip", "iproute2")
 REDIS_SERVER = require_program("redis-server", "redis-server")
 REDIS_BENCHMARK = require_program("redis-benchmark", "redis-tools")

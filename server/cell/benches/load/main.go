@@ -1,5 +1,5 @@
-// Load for a cell or for etcd, whose servers it is given: clients that put or get one value after the other, and how
-// many of that they did, and how long each took.
+// A load generator for cells, nodes and etcd. Each client puts or gets one value after the other. The program prints the
+// rate of the requests and their latencies.
 package main
 
 import (
@@ -18,7 +18,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// store is what both can do.
+// store is a client of one of the measured systems.
 type store interface {
 	put(ctx context.Context, key, value string) error
 	get(ctx context.Context, key string) error
@@ -36,13 +36,14 @@ func (e etcd) get(ctx context.Context, key string) error {
 	return err
 }
 
-type cell struct {
+// httpStore is a client of a cell or of a node. A key's URL is the prefix followed by the key.
+type httpStore struct {
 	client *http.Client
-	addr   string
+	prefix string
 }
 
-func (c cell) ask(ctx context.Context, method, key, value string) error {
-	request, err := http.NewRequestWithContext(ctx, method, "http://"+c.addr+"/v1/kv/"+key, strings.NewReader(value))
+func (c httpStore) ask(ctx context.Context, method, key, value string) error {
+	request, err := http.NewRequestWithContext(ctx, method, c.prefix+key, strings.NewReader(value))
 	if err != nil {
 		return err
 	}
@@ -60,16 +61,19 @@ func (c cell) ask(ctx context.Context, method, key, value string) error {
 	return nil
 }
 
-func (c cell) put(ctx context.Context, key, value string) error { return c.ask(ctx, "PUT", key, value) }
-func (c cell) get(ctx context.Context, key string) error       { return c.ask(ctx, "GET", key, "") }
+func (c httpStore) put(ctx context.Context, key, value string) error {
+	return c.ask(ctx, "PUT", key, value)
+}
+func (c httpStore) get(ctx context.Context, key string) error { return c.ask(ctx, "GET", key, "") }
 
 func main() {
-	kind := flag.String("kind", "cell", "cell or etcd")
+	kind := flag.String("kind", "cell", "cell, node or etcd")
 	servers := flag.String("servers", "", "HOST:PORT,...")
 	clients := flag.Int("clients", 64, "that ask one thing after the other")
 	seconds := flag.Float64("seconds", 5, "of each kind of request")
 	size := flag.Int("size", 128, "bytes of a value")
 	keys := flag.Int("keys", 10_000, "that there are")
+	onlyPuts := flag.Bool("only-puts", false, "measure no gets, and so store no keys in advance")
 	flag.Parse()
 	addrs := strings.Split(*servers, ",")
 	stores := make([]store, *clients)
@@ -84,8 +88,10 @@ func main() {
 			}
 			defer client.Close()
 			stores[i] = etcd{client}
+		} else if *kind == "node" {
+			stores[i] = httpStore{&http.Client{Transport: transport}, "http://" + addr + "/kv/"}
 		} else {
-			stores[i] = cell{&http.Client{Transport: transport}, addr}
+			stores[i] = httpStore{&http.Client{Transport: transport}, "http://" + addr + "/v1/kv/"}
 		}
 	}
 	value := strings.Repeat("v", *size)
@@ -127,7 +133,7 @@ func main() {
 	ctx := context.Background()
 	put := func(s store, key string) error { return s.put(ctx, key, value) }
 	// Keys that are missing would be cheap to get.
-	for i := 0; i < *keys; i += *clients {
+	for i := 0; i < *keys && !*onlyPuts; i += *clients {
 		var group sync.WaitGroup
 		for j, s := range stores {
 			group.Add(1)
@@ -142,5 +148,7 @@ func main() {
 	}
 	run("", 1, put)
 	run("put", *seconds, put)
-	run("get", *seconds, func(s store, key string) error { return s.get(ctx, key) })
+	if !*onlyPuts {
+		run("get", *seconds, func(s store, key string) error { return s.get(ctx, key) })
+	}
 }
