@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Backups of a cell beside transactions, restores that are interrupted, and backups through servers of an older release."""
+"""Backups of a cell beside transactions, without a leader and through older servers, and restores that are interrupted."""
 
 import contextlib
 import hashlib
@@ -276,6 +276,53 @@ def unfinished_files(context):
         expect(json.loads(file.read_bytes()), "the backup is empty")
 
 
+def saved_keys(file):
+    return [entry["key"] for entry in json.loads(file.read_bytes())]
+
+
+def without_leader(context):
+    """A backup outlasts an election. Without a quorum, it fails and keeps the previous file, unless it has --stale."""
+    token, wrong_token, file = (context.folder / name for name in ("token", "wrong-token", "backup.json"))
+    for path in token, wrong_token:
+        path.write_text(f"the-secret-{path.name}")
+        path.chmod(0o600)
+    cell = context.cell(flags=["--http-token-file", token])
+    for server in cell:
+        server.headers["X-Consul-Token"] = token.read_text()
+    cell.start().put("first", "x")
+    last, other = cell.followers()
+
+    def back_up(*flags, token_file=token):
+        return last.cli("cell", "backup", file, "--token-file", token_file, *flags)
+
+    cell.leader().kill()
+    output = back_up()
+    expect(output.ok and saved_keys(file) == ["first"], "an election makes the backup fail:", output.text)
+
+    cell.put("second", "x")
+    wait_until(lambda: last.get("/v1/kv/second?stale").ok, "the last server has both keys")
+    other.kill()
+    wait_until(lambda: last.get("/v1/status/leader").body == b'""', "the leader is gone")
+    output = back_up()
+    expect(not output.ok and "--stale" in output.stderr, "the backup does not fail and name the flag:", output.text)
+    output = back_up(token_file=wrong_token)
+    is_about_token = "token" in output.stderr and "--stale" not in output.stderr
+    expect(not output.ok and is_about_token, "the missing leader hides a wrong token:", output.text)
+    expect(saved_keys(file) == ["first"], "a failed backup has replaced the previous file")
+    output = back_up("--stale")
+    expect(output.ok and saved_keys(file) == ["first", "second"], "the stale backup lacks keys:", output.text)
+
+
+def without_cell(context):
+    """A server that has not joined a cell yet gives no empty backup, not even with --stale."""
+    server, file = context.cell()["a"], context.folder / "backup.json"
+    server.start()
+    server.wait_listening()
+    output = server.cli("cell", "backup", file, "--stale")
+    expect(not output.ok and "does not belong to a cell" in output.stderr, "the backup is not refused:", output.text)
+    expect(not file.exists(), "the refused backup has left a file")
+
+
 def previous_release(context):
     """In a cell of two releases, WATCH works under either leader, and each program restores the other's backup."""
     if not context.args.released:
@@ -355,5 +402,14 @@ def add_arguments(parser):
 
 
 if __name__ == "__main__":
-    scenarios = (one_moment, interrupted, two_restores, unfinished_files, previous_release, older_release)
-    main(*scenarios, add_arguments=add_arguments)
+    main(
+        one_moment,
+        interrupted,
+        two_restores,
+        unfinished_files,
+        without_leader,
+        without_cell,
+        previous_release,
+        older_release,
+        add_arguments=add_arguments,
+    )

@@ -90,7 +90,7 @@ impl BlockingQueries {
         let (freshness, blocking) = (params::freshness(params)?, BlockingParams::read(params)?);
         let ((staleness, mut read), first) = match blocking {
             Some(blocking) => self.wait_for_change(&topic, freshness, blocking).await?,
-            None => (self.handle.read(freshness, None, reader(&topic, freshness)).await?, None),
+            None => (self.handle.read_data(freshness, reader(&topic, freshness)).await?, None),
         };
         let respond = |encoded: EncodedResponse, index| {
             Ok(with_index(encoded.into_response(&self.wake_queue), index, staleness))
@@ -159,7 +159,7 @@ impl BlockingQueries {
                 let (staleness, read) = remaining.is_zero().then(|| read_topic(cell))?;
                 Some((staleness, TopicRead { index: after, ..read }))
             };
-            if let Some(result) = self.handle.read(freshness, None, read_if_due).await? {
+            if let Some(result) = self.handle.read_data(freshness, read_if_due).await? {
                 if result.1.index < after {
                     sleep(INDEX_RESET_DELAY.min(remaining)).await;
                 }

@@ -48,7 +48,7 @@ pub(super) async fn export(request: ApiRequest<'_>) -> Result<Response, HttpErro
     request.client.record_change(&[]);
     let caller = request.client.caller().clone();
     let read = |cell: &Cell| (cell.state().clone(), read_dataset(cell));
-    let (state, (dataset, now_ms)) = api.handle.read(freshness, None, read).await?;
+    let (state, (dataset, now_ms)) = api.handle.read_data(freshness, read).await?;
     let (redis_keys, wall_ms) = (dataset.count(now_ms) + dataset.library_count(), wall_ms());
     let write_redis =
         move |out: &mut dyn Write| backup::write_redis(out, &dataset, now_ms, wall_ms);

@@ -19,7 +19,7 @@ pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpErro
     // The route's rule also admits a client that may only read longer keys.
     request.client.require(Need::Read(Scope::Keys, &request.argument))?;
     let (api, freshness) = (request.api, request.freshness()?);
-    let (mut dataset, now_ms) = api.handle.read(freshness, None, read_dataset).await?;
+    let (mut dataset, now_ms) = api.handle.read_data(freshness, read_dataset).await?;
     let command = [Bytes::from_static(b"exists"), request.argument.clone()];
     let reply = run(&mut dataset, &mut Context { now_ms, ..Context::default() }, &command);
     let address = api.cluster.call(|node, _| {

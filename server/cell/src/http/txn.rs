@@ -320,7 +320,7 @@ pub(super) async fn handle(mut request: ApiRequest<'_>) -> Result<Response, Http
             // A list may be long, so it is read from a copy of the state while the server keeps running.
             (staleness, if has_list { Err(state.clone()) } else { Ok(state.read(&ops)) })
         };
-        let (staleness, result) = handle.read(freshness, None, read).await?;
+        let (staleness, result) = handle.read_data(freshness, read).await?;
         let outcome = result.unwrap_or_else(|state| state.read(&plan.ops));
         let outcome = outcome.unwrap_or(Outcome::Forgotten);
         return respond(&plan, &outcome).map(|response| staleness.add_to(response));

@@ -127,6 +127,19 @@ impl Handle {
             .await
     }
 
+    /// Like [`read`](Self::read), for the keys and other data of clients.
+    ///
+    /// A server that has no cell yet refuses even a stale read. Its empty state is no earlier state of any cell, so the
+    /// server would deny keys that exist, and a backup would be empty.
+    pub(crate) async fn read_data<R: Send + 'static>(
+        &self,
+        freshness: Freshness,
+        read: impl FnOnce(&Cell) -> R + Send + 'static,
+    ) -> Result<R, RequestError> {
+        let read_if_founded = |cell: &Cell| cell.cell().map(|_| read(cell));
+        self.read(freshness, None, read_if_founded).await?.ok_or(RequestError::NotFounded)
+    }
+
     /// Renews a session. Returns `false` if the session has expired or was destroyed.
     ///
     /// # Errors
