@@ -9,7 +9,7 @@ import signal
 import time
 from pathlib import Path
 
-from harness import Cell, Context, Server, enter_namespaces, expect, main, require_programs, run, wait_until
+from harness import Cell, Context, Failure, Server, enter_namespaces, expect, main, require_programs, run, wait_until
 from sick_disk import slow_syncs
 
 KEYS = 30
@@ -249,6 +249,34 @@ def snapshot_slow_link(context: Context) -> None:
     expect(newcomer.get("/v1/kv/keys/0?raw&stale").body == values[0], "the new server has another value")
 
 
+def snapshot_closes_subscribers(context: Context) -> None:
+    """A server that catches up from a snapshot closes its subscribers' connections, because they have missed messages."""
+    cell = context.cell().start()
+    leader, paused = cell.leader(), cell.followers()[0]
+    with leader.redis() as publisher, paused.redis() as subscriber, paused.redis() as reader:
+
+        def outgrow_log() -> None:
+            """Writes more than a leader retains of its log, or has in flight to one follower."""
+            for _ in range(24):
+                publisher.call("SET", "filler", os.urandom(1 << 20))
+
+        subscriber.call("SUBSCRIBE", "news")
+        publisher.call("PUBLISH", "news", "first")
+        expect(subscriber.read_reply() == [b"message", b"news", b"first"], "the first message does not arrive")
+        paused.send_signal(signal.SIGSTOP)
+        outgrow_log()
+        publisher.call("PUBLISH", "news", "missed")
+        outgrow_log()
+        paused.send_signal(signal.SIGCONT)
+        wait_until(lambda: paused.get("/v1/kv/?keys").ok, "the paused server has caught up")
+        publisher.call("PUBLISH", "news", "last")
+        with contextlib.suppress(ConnectionResetError):
+            message = subscriber.read_reply()
+            raise Failure(f"the subscriber stays connected, and its next message is {message}")
+        expect(reader.call("PING") == "PONG", "a client without subscriptions is disconnected too")
+    wait_until(lambda: "caught up from a snapshot" in paused.log(), "the log says why the subscriber is disconnected")
+
+
 def voters_are_logged(context: Context) -> None:
     """Each server logs the new set of voters when a server is promoted or removed."""
     cell = context.cell(["alpha", "beta"]).start()
@@ -276,5 +304,6 @@ if __name__ == "__main__":
         old_disk_cut_off,
         remove_beside_damaged,
         snapshot_slow_link,
+        snapshot_closes_subscribers,
         voters_are_logged,
     )

@@ -343,9 +343,12 @@ async fn start_server(
         incarnation: None,
     };
     let tags = setup.settings.tags.iter().map(|tag| (tag.key.clone(), tag.value.clone()));
+    let seeds = initial_seeds(setup).await;
+    let resolver = setup.resolver.clone().of_node(setup.bind);
+    let is_first_seed = seeds.first().is_some_and(|&seed| resolver.is_own(seed));
     let options = Options {
         node,
-        seeds: initial_seeds(setup).await,
+        seeds,
         folder: setup.data_dir.clone(),
         fsync: setup.fsync,
         expect: setup.expect,
@@ -355,6 +358,7 @@ async fn start_server(
     };
     let mut extra = ExtraOptions::default();
     extra.memory = setup.memory;
+    extra.is_first_seed = is_first_seed;
     extra.has_named_seeds = setup.seeds.iter().any(|seed| seed.socket_addr().is_none());
     Ok(Server::start_with(options, extra).await?)
 }

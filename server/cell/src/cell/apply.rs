@@ -20,6 +20,10 @@ impl Cell {
             (self.bytes_since_snapshot, self.bytes_since_disk_snapshot) = (0, 0);
             self.disk_snapshot_bytes = self.state.bytes();
             self.writes.on_snapshot();
+            // The cell's time starts with the first Redis write, so an earlier snapshot hides no published message.
+            if self.state.data().now_ms > 0 {
+                self.outputs.push_back(Output::RedisWritesSkipped);
+            }
             let finished = self.reads.end_all_watches();
             finished.into_iter().for_each(|id| self.reply(id, Ok(ClientResponse::ReadAllowed)));
         }

@@ -123,6 +123,9 @@ pub enum Output {
     Reply(CallId, Result<ClientResponse, RequestError>),
     /// Notify subscribers of the Redis writes in the log entry with this index.
     RedisWrites(u64, RedisWrites),
+    /// Tell subscribers that they may have missed messages, because a snapshot has replaced entries that this server
+    /// never applied.
+    RedisWritesSkipped,
 }
 
 /// A server of a cell.

@@ -478,7 +478,7 @@ impl World {
                     let at = server.save(self.now, takes, save);
                     self.push(at, Event::Saved { server: id, boot, number });
                 }
-                Some(Output::RedisWrites(..)) => {}
+                Some(Output::RedisWrites(..) | Output::RedisWritesSkipped) => {}
                 Some(Output::Reply(ask, answer)) => {
                     let asked = server.asked.remove(&ask).expect("a question is answered once");
                     let may_look = answer == Ok(ClientResponse::ReadAllowed);

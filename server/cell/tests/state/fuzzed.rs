@@ -103,7 +103,7 @@ impl Server {
                     self.disk.take(&save);
                     self.cell.handle_saved(self.now, save.number);
                 }
-                Output::Reply(..) | Output::RedisWrites(..) => {}
+                Output::Reply(..) | Output::RedisWrites(..) | Output::RedisWritesSkipped => {}
             }
         }
         said
