@@ -14,7 +14,7 @@ use rumormill_group::election::{self, Algorithm, Basis, Event, Leadership, Terms
 use rumormill_group::votes::Ballot;
 
 use crate::Cluster;
-use crate::environment::{Disk, entropy};
+use crate::environment::{Disk, entropy, wall_clock};
 use crate::figures::Figures;
 use crate::participation::ParticipationError;
 use crate::shared::machines::{MachineHandle, MachineKind, NextStep, UnreadQueue};
@@ -129,10 +129,14 @@ impl Cluster {
         let handle = MachineHandle::begin(
             Arc::clone(self.shared()),
             (MachineKind::Election, name),
-            |now, own| election::Election::new(now, own, terms),
+            |now, own| {
+                let mut election = election::Election::new(now, own, terms);
+                election.set_unix_time(now, wall_clock());
+                election
+            },
             Box::new(move |_, _, event, unread| handle_event(event, unread)),
         )?;
-        handle.retire_on_leave(MachineKind::Election.tag(name)?);
+        handle.register_election(MachineKind::Election.tag(name)?);
         let name = name.to_owned();
         handle.report_figures(move |election, now, figures| {
             add_figures(figures, &name, election, now, changes.load(Ordering::Relaxed));
@@ -189,6 +193,9 @@ impl Election {
     /// If a majority elected the leader, [`Basis::Quorum`] contains an epoch that grows with each leader. Use the epoch
     /// as a fencing token. A resource that rejects smaller epochs is safe from an old leader that was suspended and
     /// does not know that it has been replaced.
+    ///
+    /// An epoch is at least the Unix time of its election in seconds. So the epochs also grow after a member has lost the
+    /// file with its vote, provided that the members' clocks are about right.
     #[must_use]
     pub fn leader(&self) -> Option<Leadership> {
         self.0.read(|election, now| election.leadership(now).cloned()).flatten()

@@ -49,10 +49,12 @@ fn wait_agreed(nodes: &[&Node], after: u64) -> (String, u64) {
 #[test]
 fn a_majority_elects_another_leader_when_one_dies_and_fewer_elect_nobody() {
     let dir = Dir::new("leader-votes");
+    let started_at = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
     let first = voter(&dir, "a", "127.0.0.1:1");
     let join = first.join();
     let mut nodes = vec![first, voter(&dir, "b", &join), voter(&dir, "c", &join)];
     let (name, epoch) = wait_agreed(&nodes.iter().collect::<Vec<_>>(), 0);
+    assert!(epoch >= started_at, "the epoch {epoch} is below the Unix time {started_at}");
     let line = output(&nodes[0], &["leader"]);
     assert!(line.starts_with(&format!("{name} has led for ")), "{line}");
     assert!(line.ends_with(&format!(", by votes: a majority agreed on epoch {epoch}\n")), "{line}");

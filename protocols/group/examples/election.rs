@@ -4,7 +4,7 @@ use std::error::Error;
 use rumormill::{Channel, Config, Event as NodeEvent, Instant, NodeName, Params};
 use rumormill_group::MachineDriver;
 use rumormill_group::election::{Algorithm, Election, Event, Terms};
-use rumormill_mio::{App, Ctl, NodeKey, NodeOptions, Runtime, entropy};
+use rumormill_mio::{App, Ctl, NodeKey, NodeOptions, Runtime, entropy, wall_clock};
 
 struct Members(Vec<(NodeKey, MachineDriver<Election>)>);
 
@@ -21,6 +21,8 @@ impl App for Members {
 
     fn on_turn(&mut self, ctl: &mut Ctl<'_>) {
         for (key, driver) in &mut self.0 {
+            // With the time, epochs keep growing even if a member loses its ballot.
+            driver.machine.set_unix_time(ctl.now(), wall_clock());
             while let Some(event) = ctl.call(*key, |node, now| driver.poll(node, now)) {
                 match event {
                     Event::Changed(Some(it)) => println!("{}: {} leads", driver.own(), it.leader),

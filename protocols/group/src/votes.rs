@@ -9,6 +9,11 @@
 //!
 //! If no majority answers A for the duration of a promise, A stops sending heartbeats. Otherwise the voters that still
 //! receive them would keep renewing their promises, and could never elect another leader.
+//!
+//! An epoch must also exceed all earlier ones if a voter has lost its ballot. Suppose that B helps to elect A while C is
+//! down. A then fails, B's disk is replaced, and C returns. Neither B nor C knows A's epoch, so counting from their
+//! ballots would repeat an epoch. A candidate that knows the Unix time therefore chooses an epoch of at least that time
+//! in seconds. Elections pass the time in. Multicast does not, because it offers no fencing token.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -44,6 +49,10 @@ pub(crate) const EPOCH_MAX: u64 = 1 << 62;
 /// Maximum distance by which a message's epoch may exceed ours. Messages beyond that are ignored, so that a single
 /// corrupt message cannot use up all epochs.
 pub(crate) const AHEAD_MAX: u64 = 1 << 32;
+/// Latest Unix time that may become an epoch, in seconds. It lies in the year 2096, and a later clock is ignored.
+///
+/// Epochs must stay below [`AHEAD_MAX`], or a new voter, whose epoch is 0, would ignore the leader for ever.
+const UNIX_SECONDS_MAX: u64 = 4_000_000_000;
 
 /// Progress of a voter, as the epoch and number of its latest change. A voter rejects candidates with less progress.
 pub type Position = (u64, u64);
@@ -235,6 +244,8 @@ pub struct Votes<K> {
     is_retired: bool,
     /// Factor that multiplies the timeouts. It doubles with each failed election.
     backoff: u32,
+    /// The latest reading of the wall clock, as the instant of the reading and the time since the Unix epoch.
+    wall_clock: Option<(Instant, Duration)>,
     outbox: VecDeque<(K, VoteMessage)>,
     rng: ChaCha8Rng,
 }
@@ -257,6 +268,7 @@ impl<K: Clone + Ord> Votes<K> {
             is_manual: false,
             is_retired: false,
             backoff: 1,
+            wall_clock: None,
             outbox: VecDeque::new(),
             rng: ChaCha8Rng::from_seed(seed),
         };
@@ -278,6 +290,11 @@ impl<K: Clone + Ord> Votes<K> {
     /// Sets the progress of this voter.
     pub const fn set_position(&mut self, position: Position) {
         self.position = position;
+    }
+
+    /// Sets the Unix time at `now`, which is the lower bound of the epochs that this voter chooses as a candidate.
+    pub(crate) const fn set_unix_time(&mut self, now: Instant, unix_time: Duration) {
+        self.wall_clock = Some((now, unix_time));
     }
 
     /// Progress of this voter.
@@ -467,9 +484,19 @@ impl<K: Clone + Ord> Votes<K> {
         self.needed
     }
 
+    /// Returns the Unix time in seconds, unless that time is unknown or implausible.
+    fn unix_seconds(&self, now: Instant) -> Option<u64> {
+        let (read_at, unix_time) = self.wall_clock?;
+        let seconds = unix_time.saturating_add(now.saturating_since(read_at)).as_secs();
+        (seconds <= UNIX_SECONDS_MAX).then_some(seconds)
+    }
+
     fn start_election(&mut self, now: Instant, is_trial: bool) {
         if !is_trial {
-            self.ballot = Ballot { epoch: self.ballot.epoch + 1, vote: Some(self.own.clone()) };
+            // The epoch jumps to the time only after a majority has granted the pre-vote. If a voter raised its epoch
+            // at its start, it would reject the leader's heartbeats as stale, and so depose the leader by joining.
+            let epoch = (self.ballot.epoch + 1).max(self.unix_seconds(now).unwrap_or(0));
+            self.ballot = Ballot { epoch, vote: Some(self.own.clone()) };
         }
         #[cfg(feature = "tracing")]
         tracing::debug!(epoch = self.ballot.epoch, is_trial, "stands for election: nobody leads");

@@ -3,6 +3,7 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::fmt;
+use core::time::Duration;
 
 use bytes::Bytes;
 use rumormill::{BootEpoch, Instant, NodeName};
@@ -126,6 +127,11 @@ pub(super) trait ElectionProtocol: fmt::Debug + Send {
     /// Sets the position of this member's latest change. Voters reject candidates whose position is behind their own.
     fn set_position(&mut self, position: Position) {
         let _ = position;
+    }
+
+    /// Sets the Unix time at `now`, if the algorithm has epochs.
+    fn set_unix_time(&mut self, now: Instant, unix_time: Duration) {
+        let _ = (now, unix_time);
     }
 }
 

@@ -4,6 +4,7 @@
 //! to the interface of the election algorithms.
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use bytes::Bytes;
 use rumormill::{Instant, NodeName};
@@ -120,5 +121,9 @@ impl ElectionProtocol for Majority {
 
     fn set_position(&mut self, position: Position) {
         self.votes.set_position(position);
+    }
+
+    fn set_unix_time(&mut self, now: Instant, unix_time: Duration) {
+        self.votes.set_unix_time(now, unix_time);
     }
 }

@@ -15,7 +15,8 @@
 //! With a [`Quorum`](Basis::Quorum), a majority has elected the leader for an *epoch*, which is like a term in Raft.
 //! Each epoch has at most one leader, so the epoch is a fencing token: the leader sends it with each write, and the
 //! storage rejects lower epochs. The leader holds a lease that can expire at any time, so call
-//! [`leads`](Election::leads) before each action.
+//! [`leads`](Election::leads) before each action. Call [`set_unix_time`](Election::set_unix_time) at each member, so
+//! that the epochs keep growing even if a voter loses its disk.
 
 // To add an election algorithm:
 //
@@ -37,6 +38,7 @@ mod zookeeper;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use bytes::Bytes;
 use rumormill::{Instant, NodeName};
@@ -198,6 +200,8 @@ pub struct Election {
 
 impl Election {
     /// Creates a member that knows no other members yet.
+    ///
+    /// With an algorithm that votes, call [`set_unix_time`](Self::set_unix_time) next.
     #[must_use]
     pub fn new(now: Instant, own: Peer, terms: Terms) -> Self {
         let Terms { algorithm, expected, ballot, seed } = terms;
@@ -258,6 +262,21 @@ impl Election {
     /// A voter never votes for a candidate that has less progress than the voter itself.
     pub fn set_position(&mut self, position: Position) {
         self.contest.set_position(position);
+    }
+
+    /// Tells this member the wall clock at `now`, as the time since the Unix epoch.
+    ///
+    /// As a candidate, the member then chooses an epoch of at least the Unix time in seconds. Without this call, epochs
+    /// count up from the stored ballots, so an epoch can be used again after a voter has lost its ballot.
+    ///
+    /// The member advances the time by the `now` of later calls. One call therefore suffices, but repeat the call before
+    /// each poll if the wall clock may be corrected. The call produces no output, and never deposes a leader.
+    ///
+    /// A wrong clock does no harm while the voters keep their ballots. After a ballot is lost, the next epoch is higher
+    /// if the candidate's clock has passed the last leader's epoch. Several elections within one second, as after a split
+    /// vote, put that epoch a few seconds ahead of the clock. A time after the year 2096 is ignored.
+    pub fn set_unix_time(&mut self, now: Instant, unix_time: Duration) {
+        self.contest.set_unix_time(now, unix_time);
     }
 
     /// Makes way for another leader, because this member is about to leave. A sole candidate keeps leading.

@@ -235,4 +235,8 @@ impl ElectionProtocol for ZooKeeper {
     fn set_position(&mut self, position: Position) {
         self.majority.set_position(position);
     }
+
+    fn set_unix_time(&mut self, now: Instant, unix_time: Duration) {
+        self.majority.set_unix_time(now, unix_time);
+    }
 }

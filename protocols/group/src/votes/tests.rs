@@ -174,6 +174,33 @@ fn a_single_word_does_not_use_up_the_epochs() {
     assert!(hall.voters[0].ballot().epoch < 100);
 }
 
+/// Lets a sole voter win an election at each of these milliseconds, and returns the epochs.
+fn win_elections(unix_time: Option<Duration>, times_ms: [u64; 3]) -> [u64; 3] {
+    let mut voter = Votes::new(Instant::ZERO, 0, Ballot::default(), [1; 32]);
+    voter.set_voters(BTreeSet::from([0]), 1);
+    if let Some(unix_time) = unix_time {
+        voter.set_unix_time(Instant::ZERO, unix_time);
+    }
+    times_ms.map(|ms| {
+        let now = Instant::from_micros(ms * 1_000);
+        voter.resign(now);
+        voter.stand(now);
+        voter.elected().unwrap()
+    })
+}
+
+#[test]
+fn elections_within_one_second_get_different_epochs() {
+    let epochs = win_elections(Some(Duration::from_secs(1_800_000_000)), [1_000, 1_500, 9_000]);
+    assert_eq!(epochs, [1_800_000_001, 1_800_000_002, 1_800_000_009]);
+}
+
+/// Multicast uses its voters in this way.
+#[test]
+fn epochs_count_from_one_without_the_unix_time() {
+    assert_eq!(win_elections(None, [1_000, 1_500, 9_000]), [1, 2, 3]);
+}
+
 #[test]
 fn a_ballot_reads_as_stored_and_cut_off_not_at_all() {
     for vote in [None, Some(NodeName::new("a").unwrap())] {

@@ -12,11 +12,15 @@ use rumormill_sim::chance::{Chance, Part};
 use rumormill_sim::{App, Clock, Ctl, Link, Network, ProcessId, Spawn, World};
 
 const CHANNEL: Channel = Channel(1);
+/// The Unix time at which every world starts.
+const UNIX_TIME_AT_START: Duration = Duration::from_secs(1_800_000_000);
 
 /// What a member does beside its node.
 pub(crate) struct Candidate {
     terms: Terms,
     position: Position,
+    /// The wall clock at the member's start. The election is told only once, and must advance the time by itself.
+    started_at: Duration,
     driver: Option<MachineDriver<Election>>,
     /// What outlives it.
     saved: Option<Bytes>,
@@ -48,6 +52,7 @@ impl App for Candidate {
             MachineDriver::new(ctl.node(), CHANNEL, "test", Box::new(|_| true), |own| {
                 let mut election = Election::new(now, own, terms.clone());
                 election.set_position(position);
+                election.set_unix_time(now, self.started_at);
                 election
             })
         });
@@ -104,7 +109,7 @@ impl Cluster {
     }
 
     /// Lets time pass, and looks after every step who leads. Of those that a majority has agreed on there is one at
-    /// most, and in each epoch.
+    /// most, and in each epoch. The epochs never fall.
     pub(crate) fn run(&mut self, time: Duration) {
         self.run_until(time, |_| false);
     }
@@ -124,6 +129,7 @@ impl Cluster {
                 let Some(epoch) = epoch else { continue };
                 let first = *led.entry(epoch).or_insert(id);
                 assert_eq!(first, id, "two leaders in epoch {epoch} at {:?}", world.now());
+                assert_eq!(led.keys().last(), Some(&epoch), "the epoch falls at {:?}", world.now());
                 assert_eq!(leaders.len(), 1, "two leaders at {:?}: {leaders:?}", world.now());
             }
             two_since = (leaders.len() > 1).then(|| two_since.unwrap_or(world.now()));
@@ -162,10 +168,29 @@ impl Cluster {
         let algorithm = &terms.algorithm;
         let saved = saved.or_else(|| Some(terms.ballot.to_bytes()));
         let again = candidate(algorithm, terms.expected, saved, &mut self.rng);
-        self.world.restart(id, self.params.clone(), Candidate { position, ..again });
+        let again = Candidate { position, started_at: self.unix_time(), ..again };
+        self.world.restart(id, self.params.clone(), again);
         let others: Vec<_> = self.ids.iter().filter(|&&other| other != id).collect();
         let seeds: Vec<_> = others.iter().map(|&&other| self.world.addr(other)).collect();
         self.world.call(id, |ctl, _| ctl.call(|node, now| node.join(now, &seeds)));
+    }
+
+    /// Restarts a member without its ballot, as after its disk has been replaced.
+    pub(crate) fn restart_wiped(&mut self, id: ProcessId, mut before: Candidate) {
+        (before.saved, before.terms.ballot) = (None, Ballot::default());
+        self.restart(id, before);
+    }
+
+    /// Returns the true Unix time.
+    pub(crate) fn unix_time(&self) -> Duration {
+        UNIX_TIME_AT_START + self.world.now().saturating_since(Instant::ZERO)
+    }
+
+    /// Sets the wall clock of a running member.
+    pub(crate) fn set_unix_time(&mut self, id: ProcessId, unix_time: Duration) {
+        self.world.call(id, |ctl, candidate| {
+            candidate.driver.as_mut().unwrap().machine.set_unix_time(ctl.now(), unix_time);
+        });
     }
 
     /// Tells a member how much it knows.
@@ -186,7 +211,8 @@ fn candidate(
     let ballot =
         saved.as_ref().map_or_else(Ballot::default, |saved| Ballot::from_bytes(saved).unwrap());
     let terms = Terms { algorithm: algorithm.clone(), expected, ballot, seed: rng.node_seed() };
-    Candidate { terms, position: (0, 0), driver: None, saved, told: None }
+    let started_at = UNIX_TIME_AT_START;
+    Candidate { terms, position: (0, 0), started_at, driver: None, saved, told: None }
 }
 
 /// Whether a member would act as the leader, and in which epoch.

@@ -51,7 +51,11 @@ pub(crate) fn election(bytes: &[u8]) {
         let terms = Terms { algorithm: algorithm.clone(), expected: 3, ballot, seed: [3; 32] };
         Election::new(Instant::ZERO, own.clone(), terms)
     };
-    Group::new(make).live(course, |member, _, byte| member.set_position((1, byte.into())));
+    Group::new(make).live(course, |member, now, byte| {
+        member.set_position((1, byte.into()));
+        // The wall clock jumps in both directions, and also beyond the times that may become epochs.
+        member.set_unix_time(now, Duration::from_secs(u64::from(byte) << 25));
+    });
 }
 
 struct Group<M: Machine> {

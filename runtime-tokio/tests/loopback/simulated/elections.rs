@@ -89,6 +89,26 @@ fn a_restart_of_all_members_does_not_repeat_an_epoch() {
     });
 }
 
+#[test]
+fn the_epoch_grows_although_all_members_have_lost_their_votes() {
+    simulate(0..2, async |sim| {
+        let mut previous = 0;
+        for file in ["first.vote", "second.vote", "third.vote"] {
+            let members = start_joined(&sim, HOSTS).await;
+            let method = ElectionMethod::majority_of(3, file);
+            let elections = members.each_ref().map(|it| it.elect("chief", method.clone()).unwrap());
+            sim.wait_until(MINUTE, || leaders(&elections).len() == 1).await;
+            let present = epoch(&elections[leaders(&elections)[0]]);
+            assert!(present > previous, "{present} follows {previous}");
+            previous = present;
+            for host in HOSTS {
+                sim.crash(host).await;
+            }
+        }
+        Ok(())
+    });
+}
+
 /// Returns the value of a metric of the election `chief`.
 fn metric(cluster: &Cluster, name: &str) -> Option<u64> {
     let prefix = format!("rumormill_election_{name}{{election=\"chief\"}} ");

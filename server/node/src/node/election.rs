@@ -1,5 +1,7 @@
 //! The node's participation in a leader election.
 
+use std::time::Duration;
+
 use kv_config::member_role::RECOVERING;
 use kv_config::names;
 use kv_config::tag::Tag;
@@ -8,6 +10,7 @@ use rumormill_group::MachineDriver;
 use rumormill_group::election::{Algorithm, Election, Event, Leadership, Terms};
 use rumormill_group::votes::Ballot;
 
+use super::host::Time;
 use super::store_service::StoreService;
 use super::unready::VoteDoubt;
 use crate::channels::ELECTION;
@@ -87,9 +90,10 @@ impl Elector {
     pub(super) fn on_turn(
         &mut self,
         node: &mut Node,
-        now: Instant,
+        Time { now, wall_ms }: Time,
         store_service: &mut StoreService,
     ) {
+        self.seat.machine.set_unix_time(now, Duration::from_millis(wall_ms));
         while self.awaited_change.is_none() {
             match self.seat.poll(node, now) {
                 Some(Event::Save(ballot)) => {
