@@ -7,7 +7,7 @@ use std::io::{self, IsTerminal as _, Read as _, StdoutLock, Write as _};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use kv_admin::connection::http_flag;
-use kv_admin::kv::{KvError, OtherStore, Store, StoreKind, find_elsewhere, is_loading, json};
+use kv_admin::kv::{KvError, OtherStore, Store, StoreKind, find_elsewhere, json};
 use kv_admin::members::{NodeClient, RequestError};
 use kv_admin::routing::{explain_isolation, needs_node};
 use kv_config::SeedAddr;
@@ -78,9 +78,8 @@ impl KvArgs {
             KvCommand::Get { key } => {
                 let value = store.get(key);
                 if let Store::Node(node) = &store
-                    && matches!(value, Ok(_) | Err(KvError::Node(RequestError::Refused { .. })))
+                    && matches!(value, Ok(_) | Err(KvError::Node(RequestError::Loading { .. })))
                     && let Some(why) = explain_isolation(node)
-                    && (value.is_ok() || is_loading(node, key))
                 {
                     // The node's refusal and the hint for a missing key would both give other advice.
                     if !matches!(value, Ok(Some(_))) {

@@ -19,6 +19,8 @@ pub enum RefusalCode {
     NoCell,
     /// A node is not ready, because none of its seeds has answered.
     NoSeedReached,
+    /// A node has not loaded its store or its catalog yet, and has not executed the request.
+    Loading,
     /// A cell's server does not know the request's token.
     UnknownToken,
     /// The port accepts only TLS.
@@ -45,6 +47,7 @@ impl RefusalCode {
             Self::NoCellRoute => "no-cell-route",
             Self::NoCell => "no-cell",
             Self::NoSeedReached => "no-seed-reached",
+            Self::Loading => "loading",
             Self::UnknownToken => "unknown-token",
             Self::TlsRequired => "tls-required",
             Self::CertificateRequired => "certificate-required",
@@ -73,8 +76,8 @@ impl RefusalCode {
             Self::UnknownToken => &["by its address", "token of this server"],
             Self::TlsRequired => &["requires TLS"],
             Self::CertificateRequired => &["requires a client certificate"],
-            // Only nodes act on these codes, and only if the server has shown that it sends them.
-            Self::ServerUnable | Self::OutcomeUnknown | Self::TicketUsedUp => &[],
+            // Nobody acts on these reasons without their codes.
+            Self::Loading | Self::ServerUnable | Self::OutcomeUnknown | Self::TicketUsedUp => &[],
         }
     }
 }

@@ -55,7 +55,8 @@ fn check_released_store(released: &Path) {
     for file in [FILE, WATERMARK_FILE] {
         fs::copy(released.join(file), folder.path().join(file)).unwrap();
     }
-    let (_disk, saved) = open(&folder, Fsync::No).unwrap();
+    let (disk, saved) = open(&folder, Fsync::No).unwrap();
+    assert!(disk.was_complete, "the store of a release must serve without another node");
     let mut store = store(saved);
     store.catch_up(Now { wall_ms: 3_000_000_000_000, steady_ms: 0 });
     let values = ["k1", "k2", "counter"].map(|key| store.get(key.as_bytes()));
@@ -452,4 +453,17 @@ fn a_store_of_format_2_opens_whole() {
     let values = [b"k1", b"k2", b"k3"].map(|key| store.get(key));
     assert_eq!((values, store.deleted()), ([Some("v1".into()), None, Some("v3".into())], 1));
     assert_eq!(store.expires(b"k3"), Some(Some(4_000_000_000_000)));
+}
+
+#[test]
+fn a_new_store_stays_incomplete_until_it_is_marked() {
+    let folder = tempdir().unwrap();
+    for _ in 0..2 {
+        let (mut disk, _) = open(&folder, Fsync::Always).unwrap();
+        assert!(!disk.was_complete);
+        // After this commit the file no longer looks new, so only the marker shows the unfinished load.
+        disk.write_ballot(Bytes::from_static(b"a vote"));
+    }
+    open(&folder, Fsync::No).unwrap().0.save_complete();
+    assert!(open(&folder, Fsync::No).unwrap().0.was_complete);
 }

@@ -163,7 +163,7 @@ impl Directory {
         }
     }
 
-    /// `is_loading` is true while the store lacks keys of other nodes, so other nodes exist.
+    /// `is_loading` is true while the store may lack keys of other nodes, whose services may then be missing too.
     pub(super) fn on_turn(&mut self, node: &mut Node, time: Time, is_loading: bool) {
         let now_ms = steady_ms(time.now);
         if core::mem::take(&mut self.is_membership_new) {

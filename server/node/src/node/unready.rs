@@ -27,6 +27,8 @@ pub(super) enum Unready {
     SilentNodes(Vec<NodeName>),
     /// These nodes have gone without an answer, and no other member has answered since.
     GoneNodes(Vec<NodeName>),
+    /// These nodes have gone before the first load was over, and may have the missing keys.
+    LostSources(Vec<NodeName>),
     Fetching,
     NoCatalog,
     Store(StoreFault),
@@ -71,6 +73,12 @@ impl fmt::Display for Unready {
                 f,
                 "{WAITS_FOR}{}, which went away before answering, so this node may be cut off: check the network and --advertise, or run \
                  `kv-demo forget NAME` here for each node that is gone for good",
+                list(nodes, None)
+            ),
+            Self::LostSources(nodes) => write!(
+                f,
+                "{WAITS_FOR}{}, which went away before this node had loaded all keys: check those nodes and the network, or run \
+                 `kv-demo forget NAME` here for each node that is gone for good, which gives the missing keys up",
                 list(nodes, None)
             ),
             Self::Fetching => f.write_str("the node is still fetching what others have written"),
@@ -119,7 +127,10 @@ impl ReadinessLog {
             None => tracing::info!("the node is ready"),
             Some(_) if !has_lasted => return,
             Some(
-                why @ (Unready::SilentNodes(_) | Unready::GoneNodes(_) | Unready::DoubtfulVote(_)),
+                why @ (Unready::SilentNodes(_)
+                | Unready::GoneNodes(_)
+                | Unready::LostSources(_)
+                | Unready::DoubtfulVote(_)),
             ) => {
                 tracing::warn!("this node is not ready: {why}");
             }

@@ -77,6 +77,7 @@ mod tests {
         for (file, since_ms) in [
             (include_str!("../../tests/stores/0.1.7/node.uptime"), 1_798_869_622_149),
             (include_str!("../../tests/stores/0.1.8/node.uptime"), 1_799_036_398_940),
+            (include_str!("../../tests/stores/0.1.9/node.uptime"), 1_799_156_697_475),
         ] {
             fs::write(folder.path().join(FILE), file).unwrap();
             assert_eq!(UptimeFile::read(folder.path()).since, Duration::from_millis(since_ms));

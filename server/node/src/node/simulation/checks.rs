@@ -42,6 +42,12 @@ impl Fleet {
             (0..self.cluster.machines.len()).try_for_each(|index| self.check_leave(index))?;
             let mut listed = Vec::new();
             for index in self.running() {
+                self.check_gate(index)?;
+                let unsaved = &self.run(index).unsaved_key;
+                require!(
+                    unsaved.is_none(),
+                    "machine {index} has acknowledged {unsaved:?} before its sync"
+                );
                 if self.check_readiness(index)? || self.cluster.plan.seeds == Seeds::RunningNodes {
                     listed.push(self.cluster.machines[index].addr);
                 }
@@ -54,7 +60,8 @@ impl Fleet {
         Ok(())
     }
 
-    /// Runs the nodes for at most `limit`, and stops at the very step in which one first becomes ready or has left.
+    /// Runs the nodes for at most `limit`, and stops at the very step in which one first serves, first becomes ready,
+    /// or has left.
     ///
     /// A report that comes too early would otherwise be true by the time at which it is checked.
     fn run_to_next_look(&mut self, limit: Duration) {
@@ -64,7 +71,9 @@ impl Fleet {
             watched.iter().any(|run| {
                 let (node, time) = (world.node(run.id).unwrap(), virtual_time(world.now()));
                 let app = world.app(run.id).unwrap().app.as_ref();
-                app.is_none_or(|app| app.snapshot(node, time).unready().is_none())
+                app.map(|app| app.snapshot(node, time)).is_none_or(|it| {
+                    it.unready().is_none() || !run.has_served && it.loaded_store().is_some()
+                })
             })
         });
     }

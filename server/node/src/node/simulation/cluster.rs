@@ -12,6 +12,7 @@ use rumormill_sim::{ProcessId, Ratio};
 use tokio::sync::oneshot;
 
 use super::disk::MemoryDisk;
+use crate::disk::Fsync;
 use crate::node::leave::LeaveReport;
 
 pub(super) const SERVER_NAME: &str = "server";
@@ -47,6 +48,7 @@ pub(super) struct Plan {
     pub(super) election: Option<Algorithm>,
     pub(super) latency: Duration,
     pub(super) sync_takes: Duration,
+    pub(super) fsync: Fsync,
 }
 
 /// A fault of the network or of a machine. The numbers are indexes of machines.
@@ -90,8 +92,14 @@ pub(super) struct Run {
     pub(super) was_ready: bool,
     /// Whether nothing happens in the story that could justify a loss of readiness.
     pub(super) must_stay_ready: bool,
-    /// Whether the node has known members that the operator has made it forget.
-    pub(super) has_met_member: bool,
+    /// Whether the node's store has answered reads, in this run or in an earlier run on the same disk.
+    pub(super) has_served: bool,
+    /// The peers that have answered the node before its store has served.
+    pub(super) sources: Vec<Source>,
+    /// Whether the operator has made the node forget a member.
+    pub(super) has_forgotten: bool,
+    /// A key that the node has acknowledged under [`Fsync::Always`] before its disk had the key.
+    pub(super) unsaved_key: Option<String>,
     /// The keys whose writes this node has acknowledged.
     pub(super) own_keys: Vec<String>,
     /// The other machines that were running at the start, each with the keys that it had then.
@@ -112,13 +120,25 @@ impl Run {
             started_at,
             was_ready: false,
             must_stay_ready: false,
-            has_met_member: false,
+            has_served: false,
+            sources: Vec::new(),
+            has_forgotten: false,
+            unsaved_key: None,
             own_keys: Vec::new(),
             keys_of_peers,
             listed_by: Vec::new(),
             leave: None,
         }
     }
+}
+
+/// A peer from which a new store loads.
+#[derive(Debug)]
+pub(super) struct Source {
+    pub(super) machine: usize,
+    pub(super) name: NodeName,
+    /// The keys that the peer had when the new store's node started.
+    pub(super) keys: BTreeSet<String>,
 }
 
 #[derive(Debug)]

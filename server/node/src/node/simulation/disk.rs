@@ -23,6 +23,7 @@ struct Content {
     idle_copy_id: String,
     is_closed: bool,
     was_opened: bool,
+    was_complete: bool,
 }
 
 #[derive(Debug, Default)]
@@ -32,6 +33,8 @@ struct DiskState {
     unsynced: Option<Content>,
     /// Number of the last change since the disk was opened.
     written: u64,
+    /// The story's own record of whether a node has answered reads from this disk.
+    has_served: bool,
 }
 
 /// A handle of a disk, which the machine and its process share.
@@ -50,6 +53,7 @@ impl MemoryDisk {
             copy_id,
             idle_copy_id,
             is_closed,
+            was_complete,
             ..
         } = state.durable.clone();
         (state.unsynced, state.written, state.durable.is_closed) = (None, 0, false);
@@ -61,17 +65,32 @@ impl MemoryDisk {
             members,
             ballot,
         };
-        OpenedDisk { disk: Box::new(self.clone()), saved, address_book, copy_id, idle_copy_id }
+        OpenedDisk {
+            disk: Box::new(self.clone()),
+            saved,
+            address_book,
+            copy_id,
+            idle_copy_id,
+            was_complete,
+        }
     }
 
     pub(super) fn was_opened(&self) -> bool {
         self.0.borrow().durable.was_opened
     }
 
+    pub(super) fn has_served(&self) -> bool {
+        self.0.borrow().has_served
+    }
+
+    pub(super) fn record_served(&self) {
+        self.0.borrow_mut().has_served = true;
+    }
+
     /// Returns a block-level image, which keeps the creation time of the file and so cannot be recognised as a copy.
     pub(super) fn take_image(&self) -> Self {
-        let durable = self.0.borrow().durable.clone();
-        Self(Rc::new(RefCell::new(DiskState { durable, ..DiskState::default() })))
+        let (durable, has_served) = (self.0.borrow().durable.clone(), self.has_served());
+        Self(Rc::new(RefCell::new(DiskState { durable, has_served, ..DiskState::default() })))
     }
 
     pub(super) fn needs_sync(&self) -> bool {
@@ -169,6 +188,10 @@ impl StoreDisk for MemoryDisk {
 
     fn save_idle_copy_id(&self, id: String) {
         self.change(|content| content.idle_copy_id = id);
+    }
+
+    fn save_complete(&self) {
+        self.change(|content| content.was_complete = true);
     }
 
     fn save_members(&self, members: Vec<SocketAddr>) {

@@ -303,8 +303,9 @@ impl Fleet {
         let id = self.spawn(boot, &setup);
         let peers = self.running().into_iter().map(|it| (it, self.keys_in_memory(it))).collect();
         let listed_by = self.running().into_iter().filter(|&it| self.lists(it, index)).collect();
+        let has_served = disk.as_ref().is_some_and(MemoryDisk::has_served);
         self.cluster.machines[index].run =
-            Some(Run { listed_by, ..Run::new(id, self.world.now(), peers) });
+            Some(Run { listed_by, has_served, ..Run::new(id, self.world.now(), peers) });
         self.apply_fault();
         let random = RandomSeeds {
             store: *self.chance.node_seed().first_chunk().unwrap(),
@@ -317,6 +318,7 @@ impl Fleet {
                 seeds,
                 seed_names,
                 random_seed: self.chance.below(u64::MAX),
+                is_first_node: false,
                 uses_steady_view: true,
                 leave_timeout: None,
                 uptime: Duration::ZERO,
@@ -332,7 +334,7 @@ impl Fleet {
                     node,
                     time,
                     opened,
-                    &Storage::default(),
+                    &Storage { fsync: self.cluster.plan.fsync, ..Storage::default() },
                     &extra,
                     setup.election,
                     random,

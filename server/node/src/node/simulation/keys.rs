@@ -12,10 +12,11 @@ use tokio::sync::oneshot;
 use super::coverage::Rule;
 use super::disk::MemoryDisk;
 use super::fleet::{Fleet, SOMETIMES};
+use crate::disk::Fsync;
 use crate::node::command::Command;
 
 impl Fleet {
-    /// Sets a new key. Returns whether the node has acknowledged the write at once.
+    /// Sets a new key. Returns whether the node has acknowledged the write at once, or after one sync.
     pub(super) fn write(&mut self, index: usize) -> bool {
         let len = *self.chance.pick(&[10, 10, 5_000]);
         self.set_new_key(index, len)
@@ -62,9 +63,16 @@ impl Fleet {
     fn send_write(&mut self, index: usize, key: String, value: Option<Bytes>) -> bool {
         let (reply, mut answer) = oneshot::channel();
         self.command(index, Command::Write { key: key.clone().into(), value, reply });
+        let must_sync = self.cluster.plan.fsync == Fsync::Always && self.writer(index).is_some();
+        if must_sync && answer.is_empty() {
+            self.world.run_until(2 * self.cluster.plan.sync_takes, |_| !answer.is_empty());
+        }
         let is_acknowledged = matches!(answer.try_recv(), Ok(Ok(_)));
         if is_acknowledged {
             self.cluster.keys.insert(key.clone());
+            if must_sync && !self.keys_on_disk(index).contains(&key) {
+                self.run_mut(index).unsaved_key = Some(key.clone());
+            }
             self.run_mut(index).own_keys.push(key);
         }
         is_acknowledged

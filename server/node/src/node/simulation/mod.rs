@@ -1,8 +1,10 @@
 //! Runs the real logic of nodes in virtual time, through operators' stories that seeds draw.
 //!
-//! The contract has three parts. Once the faults have ended, a cluster recovers within two minutes with nobody's help.
-//! Whatever a node reports is true: that it is ready, that it waits for somebody, or that its leave has lost data. And
-//! clusters stay apart and leave each other in peace, although they share their names, their key and a pool of addresses.
+//! The contract has three parts. Once the faults have ended, a cluster recovers within two minutes with nobody's help,
+//! except that the operator forgets a node which is gone for good if a new store asks for that.
+//! Whatever a node reports is true: that it is ready, that a key is missing from its new store, that it waits for somebody,
+//! or that its leave has lost data. And clusters stay apart and leave each other in peace, although they share their
+//! names, their key and a pool of addresses.
 //!
 //! | module | job |
 //! |---|---|
@@ -16,6 +18,7 @@
 //! | `stops` | the kills and the requests to leave |
 //! | `checks` | the passing of time, under the checks of the contract |
 //! | `start_checks` | the checks of readiness |
+//! | `gate_checks` | the checks that a new store denies no key |
 //! | `leave_checks` | the checks of a leave and its report |
 //! | `wiretap` | the record of who has contacted whom |
 //! | `separation` | the checks that clusters stay apart |
@@ -33,6 +36,7 @@ mod drills;
 mod exemptions;
 mod faults;
 mod fleet;
+mod gate_checks;
 mod keys;
 mod leave_checks;
 mod neighbors;

@@ -61,9 +61,7 @@ impl Fleet {
 
     /// Checks that a node which can reach its seeds serves no reads without the keys, before its timeouts have passed.
     fn check_early_reads(&self, index: usize) -> Verdict {
-        // An open fault: "A restarted node that reaches no seed reports existing keys as missing".
-        if self.snapshot(index).unwrap().loaded_store().is_some()
-            && !self.is_joined_by_hand()
+        if self.serves(index)
             && self.age(index) < PROMPTLY
             && self.is_spared(index)
             && !self.steady().is_empty()
@@ -76,8 +74,7 @@ impl Fleet {
 
     /// Checks that a node which has met nobody has waited for as long as its seeds demand.
     fn check_lone_start(&mut self, index: usize) -> Verdict {
-        if self.run(index).has_met_member
-            || self.snapshot(index).unwrap().node.members().count() > 1
+        if self.run(index).has_forgotten || self.snapshot(index).unwrap().node.members().count() > 1
         {
             return Ok(());
         }
@@ -119,7 +116,7 @@ impl Fleet {
     ///
     /// A peer counts as live if the node itself says so, or if no fault has touched that peer.
     fn check_keys_of_peers(&mut self, index: usize) -> Verdict {
-        // An open fault: "A restarted node that reaches no seed reports existing keys as missing".
+        // A node without a working seed may be ready before anybody has told it of its peers.
         if self.is_joined_by_hand() {
             return Ok(());
         }

@@ -15,7 +15,7 @@ impl Fleet {
         let id = self.cluster.machines[index].run.take().unwrap().id;
         self.world.crash(id);
         self.exemptions.on_stop(id, self.world.now(), true);
-        // A known limit: "A node that dies can lose its latest writes".
+        // A node without a disk, or with `--fsync everysec`, can take its latest writes with it.
         self.write_off_lost_keys();
     }
 

@@ -17,6 +17,7 @@ use super::coverage::Rule;
 use super::disk::MemoryDisk;
 use super::drills;
 use super::fleet::{Fleet, HALF, SECOND, SOMETIMES};
+use crate::disk::Fsync;
 use crate::node::command::Command;
 use crate::node::unready::Unready;
 
@@ -68,6 +69,7 @@ pub(super) fn draw_plan(chance: &mut Chance) -> Plan {
         election,
         latency: Duration::from_micros(*chance.pick(&[100, 2_000, 20_000])),
         sync_takes: Duration::from_millis(*chance.pick(&[1, 10, 100])),
+        fsync: *chance.pick(&[Fsync::Always, Fsync::Everysec]),
     }
 }
 
@@ -165,6 +167,14 @@ impl Fleet {
         self.cluster.machines[index].renew();
     }
 
+    /// Replaces the disk of a stopped machine by an empty one.
+    pub(super) fn empty_disk(&mut self, index: usize) {
+        self.note(format_args!("the disk of machine {index} is emptied"));
+        self.cluster.machines[index].disk = Some(MemoryDisk::default());
+        self.cluster.machines[index].renew();
+        self.write_off_lost_keys();
+    }
+
     /// Gives a stopped machine another address, and returns the former address to the pool.
     pub(super) fn move_machine(&mut self, index: usize) {
         let addr = self.draw_addr();
@@ -213,10 +223,7 @@ impl Fleet {
             if is_voter || self.chance.happens(HALF) {
                 self.copy_disk(index);
             } else {
-                self.note(format_args!("the disk of machine {index} is emptied"));
-                self.cluster.machines[index].disk = Some(MemoryDisk::default());
-                self.cluster.machines[index].renew();
-                self.write_off_lost_keys();
+                self.empty_disk(index);
             }
         }
         self.wait_a_while()?;
@@ -289,7 +296,7 @@ impl Fleet {
     }
 
     /// Runs `kv-demo join` once at a new machine without seeds. The command fails during a fault, so the operator waits.
-    fn join_if_needed(&mut self, index: usize) -> Verdict {
+    pub(super) fn join_if_needed(&mut self, index: usize) -> Verdict {
         if self.is_joined_by_hand() && self.cluster.machines[index].needs_join {
             self.outlast_fault()?;
             self.note(format_args!("machine {index} is joined"));

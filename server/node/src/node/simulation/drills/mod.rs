@@ -4,6 +4,7 @@
 //! apply as usual. A drill knows what has happened, so it can also demand a particular outcome.
 
 mod address_book;
+mod gate;
 mod leave;
 mod start;
 mod vote;
@@ -18,7 +19,7 @@ use super::story::Story;
 /// Number of drills that each seed runs.
 const DRILLS_PER_SEED: usize = 3;
 
-const DRILLS: [Story; 18] = [
+const DRILLS: [Story; 21] = [
     Fleet::silence_newcomer,
     Fleet::leave_beside_faulty_disk,
     Fleet::boot_before_network,
@@ -37,6 +38,9 @@ const DRILLS: [Story; 18] = [
     Fleet::restore_all_voters,
     Fleet::leave_beside_newcomer,
     Fleet::load_over_slow_link,
+    Fleet::start_without_seed,
+    Fleet::wipe_first_node,
+    Fleet::lose_source,
 ];
 
 /// The kinds of seeds through which a node finds even a peer that is not ready.

@@ -1,15 +1,12 @@
 //! Drills in which a starting node and its peers answer each other late or never.
 
-use kv_config::names;
 use rumormill_sim::{Bandwidth, Ratio};
-use tokio::sync::oneshot;
 
 use super::super::checks::{Verdict, require};
 use super::super::cluster::{Fault, Seeds};
 use super::super::coverage::Rule;
 use super::super::fleet::{Fleet, HALF, SECOND};
 use super::WORKING_SEEDS;
-use crate::node::command::Command;
 use crate::node::unready::Unready;
 
 impl Fleet {
@@ -41,9 +38,7 @@ impl Fleet {
         self.run_until_listed(viewer, listed);
         let lasts = self.chance.between(2 * SECOND, 40 * SECOND);
         self.begin_fault_for(Fault::CutOff(newcomer), lasts);
-        // An open fault: "A node that is cut off while it loads". The checks make no exception for that fault, so the
-        // newcomer is left running only on request.
-        if std::env::var_os("RUMORMILL_OPEN_FAULTS").is_none() {
+        if self.chance.happens(HALF) {
             self.pass(SECOND / 2)?;
             if self.is_unanswered(newcomer) {
                 self.pass(lasts.saturating_sub(SECOND))?;
@@ -77,14 +72,12 @@ impl Fleet {
         };
         if is_unanswered {
             require!(awaits_gone(self), "machine {newcomer} does not wait for the gone nodes");
-            let serves_reads = self.snapshot(newcomer).unwrap().loaded_store().is_some();
-            require!(serves_reads, "machine {newcomer} still loads, although it is alone");
-            self.run_mut(newcomer).has_met_member = true;
+            require!(!self.serves(newcomer), "machine {newcomer} serves without any answer");
             for index in victims {
-                let name = names::text(&self.cluster.machines[index].name);
-                self.command(newcomer, Command::Forget { name, reply: oneshot::channel().0 });
+                self.forget(newcomer, &self.cluster.machines[index].name.clone());
             }
             require!(!awaits_gone(self), "machine {newcomer} waits for forgotten nodes");
+            require!(self.serves(newcomer), "machine {newcomer} refuses clients after `forget`");
             self.reached.insert(Rule::Forget);
         }
         self.recover()
