@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use kv_lab::compare::Comparison;
+use kv_lab::compare::{Comparison, Row};
 
 /// Runs the program with `dir` as its last argument, and returns its output with single blanks between the words.
 fn run(words: &str, dir: &Path) -> String {
@@ -54,6 +54,17 @@ fn a_suite_of_release_0_1_7_is_reported_with_its_copies_between_quarters() {
     for copies in [r#""copies":253.0"#, r#""copies":79.0"#] {
         assert!(results.contains(copies), "{results}");
     }
+}
+
+#[test]
+fn a_comparison_of_release_0_1_9_opens_with_its_row_for_paths() {
+    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/comparison-0.1.9.json");
+    let stored = Comparison::read(&released).unwrap();
+    let crossings =
+        [Row::Relays, Row::Paths].map(|row| stored.figures(row).unwrap().crossings.mean);
+    assert_eq!(crossings.map(|mean| mean.to_string()), ["4", "3"]);
+    let gains: Vec<_> = stored.gains.iter().map(|gain| (gain.before, gain.after)).collect();
+    assert_eq!(gains, [(Row::Relays, Row::Paths)]);
 }
 
 #[test]
