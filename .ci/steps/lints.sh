@@ -66,7 +66,7 @@ step_sans_io() {
     fi
 }
 
-# Imports run one way, links lead somewhere, and the planted bugs still apply.
+# Imports run one way, links lead somewhere, the planted bugs still apply, and the data of each release is recorded.
 step_repository() {
     cargo test --locked --manifest-path tests/repository/Cargo.toml
 }
@@ -100,32 +100,10 @@ step_rustdoc() {
     RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --document-private-items
 }
 
-# The examples of all releases compile with today's libraries.
+# The examples and the Rust listings of the latest release compile with today's libraries.
 step_released_examples() {
-    local release file package programs=$OUT/programs
     needs history
     use_checks_directory
-    mkdir -p "$programs/examples"
-    for release in "${RELEASES[@]}"; do
-        # These paths are those of the release, whose folders may lie elsewhere than today's.
-        git ls-tree -r --name-only "$release" | grep -E '(^|/)(core|runtime-mio|runtime-tokio|group)/examples/[^/]+\.rs$' \
-            | while read -r file; do
-                git show "$release:$file" >"$programs/examples/${release}_$(basename "$file")"
-            done
-    done
-    cp Cargo.lock "$programs"
-    {
-        printf '[workspace]\n[package]\nname = "programs"\nedition = "2024"\n[dependencies]\nbytes = "1"\n'
-        printf 'tokio = { version = "1", features = ["io-std", "io-util", "macros", "rt-multi-thread", "signal", "time"] }\n'
-        for package in rumormill rumormill-mio rumormill-tokio rumormill-group; do
-            printf '%s = { path = "%s" }\n' $package "$(package_field $package folder)"
-        done
-    } >"$programs/Cargo.toml"
-    cargo check --manifest-path "$programs/Cargo.toml" --examples
-}
-
-# The public API is compatible with that of the latest release.
-step_api() {
-    use_checks_directory
-    .ci/api
+    python3 .ci/released_examples.py "${RELEASES[0]}" "$OUT/programs"
+    cargo check --manifest-path "$OUT/programs/Cargo.toml" --tests --keep-going
 }
