@@ -59,8 +59,8 @@ start() { # NAME ARGUMENT...
     fail "node $name does not start"
 }
 
-start a
-start b --join "$(sed -n 's/^gossip on \([^ ]*\).*/\1/p' "$work/a.out")"
+start a --dev
+start b --in-memory --join "$(sed -n 's/^gossip on \([^ ]*\).*/\1/p' "$work/a.out")"
 a=$(sed -n 's/^Redis clients on .*://p' "$work/a.out")
 b=$(sed -n 's/^Redis clients on .*://p' "$work/b.out")
 
@@ -109,6 +109,7 @@ walk_redis_cli() {
     is 2 "$a" hset user name Ada role admin
     becomes $'name\nAda\nrole\nadmin' "$b" hgetall user
     is "ERR LPUSH needs one order for all nodes, as lists and streams do: ask a server of kv-demo cell" "$a" lpush list x
+    [[ $(cli "$a" append color ish) == "ERR APPEND "*"kv-demo cell"*"--cache"* ]] || wrong "APPEND needs no cache"
     timeout 30 env REDISCLI_AUTH="$password" redis-cli -p "$a" subscribe news >"$work/news" &
     becomes $'news\n1' "$b" pubsub numsub news
     is 1 "$b" publish news hello

@@ -106,7 +106,7 @@ def check_refusals(start, folder):
 def main():
     program = Path(sys.argv[1]).resolve()
     commands = {
-        "node": ["--mode", "classic"],
+        "node": ["--dev", "--mode", "classic"],
         "cell": ["--name", "a", "--expect", "1", "--data-dir", "data"],
     }
     for command, flags in commands.items():

@@ -36,7 +36,7 @@ fn a_write_is_waited_for_and_messages_reach_clients_of_other_nodes() {
     let (b, resp_b) = start(&dir, "b", &["--join", &a.join()]);
     b.wait_live(2);
     a.wait_live(2);
-    let (mut writer, mut reader) = (Client::new(resp_a), Client::new(resp_b));
+    let (mut writer, mut reader) = (Client::new(resp_a), Client::served(resp_b));
     assert_eq!(writer.ask("SET color green"), "+OK");
     assert_eq!(writer.ask("WAIT 1 60000"), ":1");
     assert_eq!((reader.ask("GET color"), reader.line()), ("$5".to_owned(), "green".to_owned()));
@@ -114,9 +114,9 @@ fn who_has_said_all_still_reads_the_answers() {
 fn what_was_answered_outlives_a_kill() {
     let dir = Dir::new("resp");
     let data = dir.path().join("data");
-    let arguments = ["--data-dir", data.to_str().unwrap(), "--fsync", "always"];
+    let arguments = ["--data-dir", data.to_str().unwrap()];
     let (mut node, resp_addr) = start(&dir, "a", &arguments);
-    let mut client = Client::new(resp_addr);
+    let mut client = Client::served(resp_addr);
     client.send(&"INCR n\r\n".repeat(500));
     let last = (0..500).map(|_| client.line()).last().unwrap();
     assert_eq!(last, ":500");
@@ -124,6 +124,50 @@ fn what_was_answered_outlives_a_kill() {
     let (_node, resp_addr) = start(&dir, "a", &arguments);
     let mut client = Client::new(resp_addr);
     assert_eq!((client.ask("GET n"), client.line()), ("$3".to_owned(), "500".to_owned()));
+}
+
+#[test]
+fn a_new_node_says_loading_until_its_seed_has_answered() {
+    let dir = Dir::new("resp");
+    let (seed, resp_seed) = start(&dir, "a", &[]);
+    assert_eq!(Client::new(resp_seed).ask("SET color green"), "+OK");
+    seed.signal("STOP");
+    let (_node, resp_addr) = start(&dir, "b", &["--join", &seed.join()]);
+    let mut client = Client::new(resp_addr);
+    for line in ["GET color", "SET color red", "DBSIZE", "SCAN 0", "GOSSIP KEY color"] {
+        assert!(client.say(line).starts_with("-LOADING "), "{line}");
+    }
+    seed.signal("CONT");
+    let is_answer = |reply: &String| !reply.starts_with("-LOADING ");
+    let color = wait_for("the node has loaded", || Some(client.say("GET color")).filter(is_answer));
+    assert_eq!(color, "green");
+}
+
+#[test]
+fn a_subscriber_is_disconnected_when_its_node_has_missed_messages() {
+    let dir = Dir::new("resp");
+    let (a, resp_a) = start(&dir, "a", &[]);
+    let (b, resp_b) = start(&dir, "b", &["--join", &a.join()]);
+    let (_c, _) = start(&dir, "c", &["--join", &a.join()]);
+    a.wait_live(3);
+    let (mut publisher, mut subscriber) = (Client::new(resp_a), Client::new(resp_b));
+    let mut bystander = Client::served(resp_b);
+    assert_eq!(subscriber.say("SUBSCRIBE news"), "subscribe news :1");
+    publisher.ask("PUBLISH news first");
+    assert_eq!(subscriber.line(), "*3");
+    b.signal("STOP");
+    a.wait_live(2);
+    // The other nodes keep at most 20 MiB of these 45 MB for a node that is absent.
+    let command = format!("*3\r\n$7\r\nPUBLISH\r\n$4\r\nnews\r\n$30000\r\n{}", "x".repeat(30_000));
+    for _ in 0..1_500 {
+        let reply = publisher.ask(&command);
+        assert!(reply.starts_with(':'), "{reply}");
+    }
+    b.signal("CONT");
+    assert!(rest(&mut subscriber).matches("message").count() < 1_500);
+    let reason = "may lack messages: this node has missed broadcasts of a";
+    wait_for("the reason is logged", || b.log().contains(reason).then_some(()));
+    assert_eq!(bystander.ask("PING"), "+PONG");
 }
 
 #[test]

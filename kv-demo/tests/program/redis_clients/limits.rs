@@ -190,7 +190,7 @@ fn strangers_give_way_when_all_places_are_taken() {
         let file = dir.file("password", PASSWORD);
         let (data, file) = (dir.path().join("data"), file.to_str().unwrap());
         let own = match server {
-            "node" => String::new(),
+            "node" => "--dev".to_owned(),
             _ => format!("--expect 1 --data-dir {}", data.to_str().unwrap()),
         };
         let node_args = format!("--bind {} --http {} --resp {}", at(0), at(1), at(2));

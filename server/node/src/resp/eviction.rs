@@ -13,7 +13,7 @@ const DB: u8 = 0;
 /// write a little.
 pub(super) fn evict_if_full(env: &mut CommandEnv<'_>, needs_memory: bool) {
     let memory = env.shared.memory;
-    let may_write = !env.is_leaving && env.shared.disk_error.is_none() && !env.replica.is_loading();
+    let may_write = !env.is_leaving && env.shared.disk_error.is_none() && !env.shared.is_loading;
     if !may_write {
         return;
     }

@@ -5,7 +5,7 @@
 //! | `commands` | the commands, as functions on the store |
 //! | `collections` | adapter through which `rumormill_redis` reads the store |
 //! | `session` | per-client state, and state shared by all clients |
-//! | `client`, `clients` | a connection; the listener and the scheduling of all connections |
+//! | `client`, `clients` | a connection; the listener, the scheduling of all connections, and what they wait for |
 //! | `transport` | a socket, with or without TLS |
 //! | `fanout`, `outbox` | encoding of published messages for other nodes; the queue in which they wait |
 //! | `subscriber_counts` | announcements of local subscriptions to other nodes |

@@ -8,8 +8,8 @@ use super::super::session::{CommandEnv, Session};
 use super::keys::delete_key;
 use super::{Outcome, data};
 
-/// Executes a conditional write, such as `SETNX`.
-pub(super) fn conditional_write(
+/// Executes a write whose outcome depends on the local replica, such as `SETNX`, `APPEND` or `SPOP`.
+pub(super) fn evaluate_locally(
     words: &[Bytes],
     _: &mut Session,
     env: &mut CommandEnv<'_>,

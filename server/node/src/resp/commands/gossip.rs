@@ -1,4 +1,6 @@
 //! `GOSSIP` subcommands, an extension of Redis: this node's view of the cluster and the store.
+//!
+//! `MEMBERS` and `HEALTH` read no keys. They work while the store is loading, so that an operator can see why it waits.
 
 use bytes::Bytes;
 use kv_config::names;
@@ -7,7 +9,7 @@ use rumormill::Member;
 use rumormill_redis::reply::Reply;
 
 use super::super::session::{CommandEnv, Session};
-use super::Outcome;
+use super::{Outcome, check_loaded};
 
 pub(super) fn members(_: &[Bytes], _: &mut Session, env: &mut CommandEnv<'_>) -> Outcome {
     Ok(Reply::List(env.node.members().map(|member| describe_member(&member)).collect()))
@@ -27,10 +29,12 @@ pub(super) fn health(_: &[Bytes], _: &mut Session, env: &mut CommandEnv<'_>) -> 
 }
 
 pub(super) fn digest(_: &[Bytes], _: &mut Session, env: &mut CommandEnv<'_>) -> Outcome {
+    check_loaded(env)?;
     Ok(Reply::text(format!("{:016x}", env.replica.store().digest())))
 }
 
 pub(super) fn key(words: &[Bytes], _: &mut Session, env: &mut CommandEnv<'_>) -> Outcome {
+    check_loaded(env)?;
     let (key, store) = (&words[2], env.replica.store());
     let mut lines = store.describe(key);
     for found in store.collections(key) {

@@ -8,7 +8,7 @@ use rumormill_redis::words::{NO_NUMBER, number};
 
 use super::super::session::{CommandEnv, Session};
 use super::keys::delete_key;
-use super::{Outcome, REPLY_LEN_MAX, cache, write_fault};
+use super::{Outcome, REPLY_LEN_MAX, cache, data, has_elements, write_fault};
 
 pub(super) fn get(words: &[Bytes], _: &mut Session, env: &mut CommandEnv<'_>) -> Outcome {
     Ok(Reply::maybe(env.replica.store().get(&words[1])))
@@ -37,7 +37,7 @@ pub(super) fn strlen(words: &[Bytes], _: &mut Session, env: &mut CommandEnv<'_>)
 pub(super) fn set(words: &[Bytes], session: &mut Session, env: &mut CommandEnv<'_>) -> Outcome {
     let options = expiry::SetOptions::read(&words[3..], true)?;
     if options.only_if_there.is_some() {
-        return cache::conditional_write(words, session, env);
+        return cache::evaluate_locally(words, session, env);
     }
     let (key, store) = (&words[1], env.replica.store());
     let old = options.wants_old.then(|| Reply::maybe(store.get(key)));
@@ -59,6 +59,9 @@ fn put(
 }
 
 pub(super) fn getset(words: &[Bytes], _: &mut Session, env: &mut CommandEnv<'_>) -> Outcome {
+    if has_elements(env.replica.store(), &words[1]) {
+        return data::run(words, env);
+    }
     let old = Reply::maybe(env.replica.store().get(&words[1]));
     put(env, &words[1], &words[2], None)?;
     Ok(old)
@@ -88,6 +91,9 @@ pub(super) fn mset(words: &[Bytes], _: &mut Session, env: &mut CommandEnv<'_>) -
 }
 
 pub(super) fn getdel(words: &[Bytes], _: &mut Session, env: &mut CommandEnv<'_>) -> Outcome {
+    if has_elements(env.replica.store(), &words[1]) {
+        return data::run(words, env);
+    }
     let old = env.replica.store().get(&words[1]);
     delete_key(env, &words[1])?;
     Ok(Reply::maybe(old))

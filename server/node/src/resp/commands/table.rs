@@ -53,16 +53,15 @@ pub(super) static TABLE: LazyLock<Commands<Handler>> = LazyLock::new(|| {
         ("flushall", Cache(cache::flush)),
         ("flushdb", Cache(cache::flush)),
         ("get", Direct(strings::get)),
-        ("getdel", Direct(strings::getdel)),
+        ("getdel", Cache(strings::getdel)),
         ("getex", Direct(strings::getex)),
-        ("getset", Direct(strings::getset)),
+        ("getset", Cache(strings::getset)),
         ("gossip", Explain),
         ("gossip|digest", Direct(gossip::digest)),
         ("gossip|health", Direct(gossip::health)),
         ("gossip|key", Direct(gossip::key)),
         ("gossip|members", Direct(gossip::members)),
         ("hset", Add(elements::hset)),
-        ("hsetnx", Cache(cache::conditional_write)),
         ("incr", Direct(strings::incr)),
         ("incrby", Direct(strings::incrby)),
         ("info", Direct(server::info)),
@@ -71,7 +70,6 @@ pub(super) static TABLE: LazyLock<Commands<Handler>> = LazyLock::new(|| {
         ("memory|usage", Direct(keys::usage)),
         ("mget", Direct(strings::mget)),
         ("mset", Direct(strings::mset)),
-        ("msetnx", Cache(cache::conditional_write)),
         ("object", Explain),
         ("object|encoding", Direct(keys::encoding)),
         ("persist", Direct(keys::persist)),
@@ -84,7 +82,6 @@ pub(super) static TABLE: LazyLock<Commands<Handler>> = LazyLock::new(|| {
         ("publish", Direct(publish::publish)),
         ("punsubscribe", Direct(publish::subscribe)),
         ("randomkey", Direct(keys::randomkey)),
-        ("renamenx", Cache(cache::conditional_write)),
         ("role", Direct(server::role)),
         ("sadd", Add(elements::sadd)),
         ("scan", Direct(keys::scan)),
@@ -94,7 +91,6 @@ pub(super) static TABLE: LazyLock<Commands<Handler>> = LazyLock::new(|| {
         ("script|exists", Cache(scripts::run)),
         ("script|flush", Cache(scripts::run)),
         ("script|load", Cache(scripts::run)),
-        ("setnx", Cache(cache::conditional_write)),
         ("shutdown", Refuse("does not stop a node: use kv-demo leave")),
         ("strlen", Direct(strings::strlen)),
         ("subscribe", Direct(publish::subscribe)),
@@ -109,28 +105,39 @@ pub(super) static TABLE: LazyLock<Commands<Handler>> = LazyLock::new(|| {
         ("zadd", Add(elements::zadd)),
     ];
     let data = DATA.iter().map(|name| (*name, Handler::Data));
+    let cache_data = CACHE_DATA.iter().map(|name| (*name, Cache(cache::evaluate_locally)));
     let explained = EXPLAINED.iter().map(|name| (*name, Explain));
     let session = session::commands().into_iter().map(|(name, run)| (name, Handler::Session(run)));
-    let all = handlers.into_iter().chain(data).chain(explained).chain(session);
+    let all = handlers.into_iter().chain(data).chain(cache_data).chain(explained).chain(session);
     Commands::new(GOSSIP, &all.collect::<Vec<_>>())
 });
 
 /// Commands of `rumormill_redis` that a node supports: reads, plain overwrites, and writes that merge.
 #[rustfmt::skip]
 const DATA: &[&str] = &[
-    "append", "bitcount", "bitfield", "bitfield_ro", "bitop", "bitpos", "copy", "getbit", "getrange", "incrbyfloat",
-    "lcs", "rename", "setbit", "setrange", "substr",
-    "hdel", "hexists", "hget", "hgetall", "hincrby", "hincrbyfloat", "hkeys", "hlen", "hmget", "hmset", "hrandfield",
-    "hscan", "hstrlen", "hvals",
+    "bitcount", "bitfield_ro", "bitop", "bitpos", "copy", "getbit", "getrange", "lcs", "rename", "substr",
+    "hdel", "hexists", "hget", "hgetall", "hincrby", "hkeys", "hlen", "hmget", "hmset", "hrandfield", "hscan", "hstrlen",
+    "hvals",
     "scard", "sdiff", "sdiffstore", "sinter", "sintercard", "sinterstore", "sismember", "smembers",
-    "smismember", "smove", "spop", "srandmember", "srem", "sscan", "sunion", "sunionstore",
+    "smismember", "smove", "srandmember", "srem", "sscan", "sunion", "sunionstore",
     "zcard", "zcount", "zdiff", "zdiffstore", "zincrby", "zinter", "zintercard", "zinterstore", "zlexcount",
-    "zmpop", "zmscore", "zpopmax", "zpopmin", "zrandmember", "zrange", "zrangebylex", "zrangebyscore", "zrank", "zrem",
+    "zmscore", "zrandmember", "zrange", "zrangebylex", "zrangebyscore", "zrank", "zrem",
     "zremrangebylex", "zremrangebyrank", "zremrangebyscore", "zrevrange", "zrevrangebylex", "zrevrangebyscore",
     "zrangestore", "zrevrank", "zscan", "zscore", "zunion", "zunionstore",
     "geoadd", "geodist", "geohash", "geopos", "georadius", "georadius_ro", "georadiusbymember", "georadiusbymember_ro",
     "geosearch", "geosearchstore",
     "pfadd", "pfcount", "pfmerge",
+];
+
+/// Commands of `rumormill_redis` that only a cache supports, because concurrent calls on two nodes do not merge.
+#[rustfmt::skip]
+const CACHE_DATA: &[&str] = &[
+    // Both nodes may find that the condition holds.
+    "hsetnx", "msetnx", "renamenx", "setnx",
+    // Each node writes the whole new value, so one of the two changes is lost.
+    "append", "bitfield", "hincrbyfloat", "incrbyfloat", "setbit", "setrange",
+    // Both nodes may return the same element.
+    "spop", "zmpop", "zpopmax", "zpopmin",
 ];
 
 #[cfg(test)]

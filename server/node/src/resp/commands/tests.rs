@@ -11,6 +11,7 @@ use super::*;
 
 mod cache;
 mod collections;
+mod loading;
 
 /// A store with one client, without a network.
 struct Fixture {
@@ -25,6 +26,12 @@ struct Fixture {
 impl Fixture {
     fn new(password: Option<&str>) -> Self {
         Self::with("a", password)
+    }
+
+    fn cache() -> Self {
+        let mut fixture = Self::new(None);
+        fixture.shared.is_cache = true;
+        fixture
     }
 
     fn named(name: &str) -> Self {
@@ -108,7 +115,7 @@ fn values_are_set_read_and_deleted() {
         ("set a 'b c'", "+OK"),
         ("GET a", "$3 b c"),
         ("SET a d GET", "$3 b c"),
-        ("GETSET a e", "$1 d"),
+        ("SET a e", "+OK"),
         ("MSET b 1 c 2", "+OK"),
         ("MSET b 1 c", "-ERR wrong number of arguments for 'mset' command"),
         ("MGET a x b", "*3 $1 e $-1 $1 1"),
@@ -117,8 +124,7 @@ fn values_are_set_read_and_deleted() {
         ("TYPE a", "+string"),
         ("TYPE x", "+none"),
         ("DBSIZE", ":3"),
-        ("GETDEL a", "$1 e"),
-        ("DEL a b c", ":2"),
+        ("DEL a b c x", ":3"),
         ("UNLINK a", ":0"),
         ("DBSIZE", ":0"),
         ("RANDOMKEY", "$-1"),
@@ -191,7 +197,7 @@ fn expiry_is_rounded_to_seconds_and_a_past_expiry_deletes() {
 
 #[test]
 fn deleting_a_missing_key_is_still_a_write() {
-    let mut fixture = Fixture::new(None);
+    let mut fixture = Fixture::cache();
     for (number, line) in (1..).zip([
         "DEL a",
         "UNLINK b",
@@ -247,17 +253,39 @@ fn expected_keys(found: &[String]) -> String {
     format!("*10 {}", keys.map(|key| format!("$3 {key}")).collect::<Vec<_>>().join(" "))
 }
 
+/// A call of each command that needs a cell or a cache, apart from `WATCH`.
+#[rustfmt::skip]
+const CACHE_ONLY_CALLS: &[&str] = &[
+    "SET a 1 NX", "SET a 1 EX 5 XX", "SETNX a 1", "MSETNX a 1", "HSETNX a f 1", "RENAMENX a b", "FLUSHALL", "FLUSHDB",
+    "EVAL x 0", "EVAL_RO x 0", "EVALSHA x 0", "EVALSHA_RO x 0", "SCRIPT EXISTS x", "SCRIPT FLUSH", "SCRIPT LOAD x",
+    "APPEND a x", "SETRANGE a 0 x", "SETBIT a 0 1", "BITFIELD a SET u1 0 1", "INCRBYFLOAT a 1", "HINCRBYFLOAT a f 1",
+    "GETDEL a", "GETSET a 1", "SPOP a", "ZPOPMIN a", "ZPOPMAX a", "ZMPOP 1 a MIN",
+];
+
 #[test]
-fn conditional_commands_are_rejected_outside_cache_mode() {
+fn commands_that_do_not_merge_are_rejected_outside_cache_mode() {
     let mut fixture = Fixture::new(None);
-    let lines = ["SET a 1 NX", "SET a 1 EX 5 XX", "SETNX a 1", "MSETNX a 1", "WATCH a", "FLUSHALL"];
-    for line in lines.into_iter().chain(["EVAL x 0", "SCRIPT FLUSH"]) {
+    for line in CACHE_ONLY_CALLS.iter().chain(&["WATCH a"]) {
         let reply = fixture.send(line);
         let name = line.split(' ').next().unwrap();
         assert!(reply.starts_with(&format!("-ERR {name} ")), "{reply}");
-        assert!(reply.contains("--cache") && reply.contains("kv-demo cell"), "{reply}");
+        let after_cell = reply.split_once("kv-demo cell").unwrap().1;
+        assert!(after_cell.contains("--cache") && after_cell.contains("may miss keys"), "{reply}");
+        assert!(!Fixture::cache().send(line).contains("--cache"), "{line}");
+        let info = format!("COMMAND INFO {name}");
+        assert_eq!(fixture.send(&info), Fixture::cache().send(&info));
     }
-    fixture.check(&[("GET a", "$-1")]);
+    assert_eq!(fixture.replica.store().last_write(), 0);
+}
+
+#[test]
+fn no_other_command_needs_cache_mode() {
+    for command in TABLE.iter().filter(|command| matches!(command.run, Handler::Cache(_))) {
+        let start = command.name.replace('|', " ").to_ascii_uppercase() + " ";
+        let is_listed = |line: &&str| format!("{line} ").starts_with(&start);
+        assert!(CACHE_ONLY_CALLS.iter().any(is_listed), "{start}");
+    }
+    Fixture::new(None).check(&[("BITFIELD_RO a GET u1 0", "*1 :0"), ("SET a 1 GET", "$-1")]);
 }
 
 #[test]
@@ -287,7 +315,7 @@ fn a_transaction_executes_completely_or_not_at_all() {
 fn a_rejected_command_aborts_the_transaction() {
     let mut fixture = Fixture::new(None);
     let refused = |reply: String| reply.starts_with("-ERR ");
-    for line in ["SET a 1 NX", "SETNX a 1", "FLUSHALL", "GET"] {
+    for line in CACHE_ONLY_CALLS.iter().chain(&["GET"]) {
         fixture.check(&[("MULTI", "+OK"), ("SET a 1", "+QUEUED")]);
         assert!(refused(fixture.send(line)), "{line}");
         assert!(fixture.send("EXEC").starts_with("-EXECABORT "), "{line}");

@@ -1,11 +1,14 @@
 //! `WATCH` and `EXEC`. A transaction is atomic on this node only: it replicates key by key.
 
 use bytes::Bytes;
-use rumormill_redis::commands::{Command, CommandKind};
+use rumormill_redis::commands::CommandKind;
 use rumormill_redis::reply::{Fault, Reply};
 
 use super::super::session::{CommandEnv, Session};
-use super::{Handler, Outcome, REPLY_LEN_MAX, execute, find_command, leaving_fault, unsupported};
+use super::{
+    Outcome, REPLY_LEN_MAX, accesses_keys, check_loaded, execute, find_command, leaving_fault,
+    unsupported,
+};
 
 /// Returns a number that changes with every change of the key in the local replica.
 fn version(key: &[u8], env: &CommandEnv<'_>) -> u64 {
@@ -14,12 +17,13 @@ fn version(key: &[u8], env: &CommandEnv<'_>) -> u64 {
 
 pub(super) fn watch(words: &[Bytes], session: &mut Session, env: &mut CommandEnv<'_>) -> Outcome {
     forget_ended_watches(session);
-    let is_cache = env.shared.is_cache;
-    let version = |key: &Bytes| version(key, env);
-    let reply = session.watch(
-        words,
-        is_cache.then_some(version).ok_or_else(|| unsupported::needs_cache("WATCH")),
-    )?;
+    let permission = if env.shared.is_cache {
+        Ok(())
+    } else {
+        check_loaded(env).and_then(|()| Err(unsupported::needs_cache("WATCH", env.node)))
+    };
+    // The session must learn of a refusal, so that the next transaction fails instead of running unprotected.
+    let reply = session.watch(words, permission.map(|()| |key: &Bytes| version(key, env)))?;
     let store = env.replica.store_mut();
     session.creation_watches.extend(words[1..].iter().filter_map(|key| store.watch_creation(key)));
     Ok(reply)
@@ -41,10 +45,12 @@ pub(super) fn exec(_: &[Bytes], session: &mut Session, env: &mut CommandEnv<'_>)
     }
     let found = commands.iter().map(|words| (find_command(words, env.node), words));
     let found: Vec<_> = found.collect();
-    let writes = |found: &Result<&Command<Handler>, Fault>| {
-        found.as_ref().is_ok_and(|command| command.kind == CommandKind::Write)
-    };
-    if env.is_leaving && found.iter().any(|(found, _)| writes(found)) {
+    // The node may have begun to load or to leave since the commands were queued.
+    let mut queued = found.iter().filter_map(|(found, _)| found.as_ref().ok().copied());
+    if queued.clone().any(accesses_keys) {
+        check_loaded(env).map_err(Fault::aborted)?;
+    }
+    if env.is_leaving && queued.any(|command| command.kind == CommandKind::Write) {
         return Err(leaving_fault().aborted());
     }
     let (mut replies, mut len) = (Vec::new(), 0);

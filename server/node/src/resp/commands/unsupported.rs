@@ -3,8 +3,11 @@
 use bytes::Bytes;
 use kv_config::member_role::redis_of_cell;
 use rumormill::Node;
+use rumormill_redis::commands::Command;
 use rumormill_redis::reply::Fault;
 use rumormill_redis::words::option;
+
+use super::Handler;
 
 pub(super) const ONE_DATABASE: &str = "there is only database 0";
 
@@ -19,35 +22,44 @@ pub(super) fn needs_cell(name: &Bytes, node: &Node) -> Fault {
         // List indexes are only meaningful if all nodes agree on one order.
         _ => "needs one order for all nodes, as lists and streams do",
     };
-    let example = redis_of_cell(node).map(|addr| format!(", such as {addr}")).unwrap_or_default();
-    format!("{name} {reason}: ask a server of kv-demo cell{example}").into()
+    format!("{name} {reason}: {}", recommend_cell(node)).into()
 }
 
-/// Returns the error for a conditional command outside cache mode. Two nodes may decide differently at the same time,
-/// which breaks locks but is harmless in a cache.
-pub(super) fn needs_cache(command: &str) -> Fault {
+/// Returns the error for a command that needs cache mode. Two nodes may execute such a command at the same time, each on
+/// its own replica. That breaks locks, queues and sums, but is harmless in a cache.
+///
+/// The cell comes first, because only a cell makes the command correct. `--cache` merely allows the command, and also
+/// lets a node answer before it has the keys of the others.
+pub(super) fn needs_cache(command: &str, node: &Node) -> Fault {
     format!(
-        "{command} is evaluated on one node, and two nodes may decide differently: start the nodes with --cache if \
-         that is acceptable, or ask a server of kv-demo cell"
+        "{command} is evaluated on one node, so two nodes may decide differently or lose a write: {}, or start the \
+         nodes with --cache if that is acceptable, but note that a cache may miss keys",
+        recommend_cell(node)
     )
     .into()
+}
+
+/// Returns the advice to use a cell, with the address of a server if the node knows one.
+fn recommend_cell(node: &Node) -> String {
+    let example = redis_of_cell(node).map(|addr| format!(", such as {addr}")).unwrap_or_default();
+    format!("ask a server of kv-demo cell{example}")
 }
 
 /// Rejects commands that need cache mode. Runs before a command is queued by `MULTI`; otherwise the rest of the
 /// transaction would still execute.
 pub(super) fn reject_cache_only(
-    name: &str,
-    is_cache_only: bool,
+    command: &Command<Handler>,
     words: &[Bytes],
+    node: &Node,
 ) -> Result<(), Fault> {
-    if is_cache_only {
-        return Err(needs_cache(&name.replace('|', " ").to_ascii_uppercase()));
+    if matches!(command.run, Handler::Cache(_)) {
+        return Err(needs_cache(&command.name.replace('|', " ").to_ascii_uppercase(), node));
     }
-    let mut options = words.iter().skip(3).filter(|_| name == "set");
+    let mut options = words.iter().skip(3).filter(|_| command.name == "set");
     let is_condition =
         |word: &Bytes| [b"NX", b"XX"].iter().any(|it| word.eq_ignore_ascii_case(*it));
     match options.find(|word| is_condition(word)) {
-        Some(condition) => Err(needs_cache(&format!("SET {}", option(condition)))),
+        Some(condition) => Err(needs_cache(&format!("SET {}", option(condition)), node)),
         None => Ok(()),
     }
 }

@@ -6,15 +6,9 @@ use rumormill_redis::data::{AccessTracker, Memory};
 use super::super::super::keyspace;
 use super::*;
 
-fn cache() -> Fixture {
-    let mut fixture = Fixture::new(None);
-    fixture.shared.is_cache = true;
-    fixture
-}
-
 #[test]
 fn a_cache_evaluates_conditions_locally() {
-    cache().check(&[
+    Fixture::cache().check(&[
         ("SET a 1 NX EX 10", "+OK"),
         ("SET a 2 NX", "$-1"),
         ("TTL a", ":10"),
@@ -34,8 +28,29 @@ fn a_cache_evaluates_conditions_locally() {
 }
 
 #[test]
+fn a_cache_pops_and_replaces_what_its_own_replica_holds() {
+    let wrong_type = "-WRONGTYPE Operation against a key holding the wrong kind of value";
+    Fixture::cache().check(&[
+        ("GETSET a 1", "$-1"),
+        ("GETSET a 2", "$1 1"),
+        ("GETDEL a", "$1 2"),
+        ("EXISTS a", ":0"),
+        ("SADD s m", ":1"),
+        ("GETSET s 1", wrong_type),
+        ("GETDEL s", wrong_type),
+        ("SPOP s", "$1 m"),
+        ("ZADD z 1 a 2 b 3 c", ":3"),
+        ("ZPOPMIN z", "*2 $1 a $1 1"),
+        ("ZPOPMAX z", "*2 $1 c $1 3"),
+        ("ZMPOP 1 z MIN", "*2 $1 z *1 *2 $1 b $1 2"),
+        ("BITFIELD b INCRBY u8 0 7", "*1 :7"),
+        ("KEYS *", "*1 $1 b"),
+    ]);
+}
+
+#[test]
 fn a_change_of_a_watched_key_aborts_the_transaction() {
-    let mut fixture = cache();
+    let mut fixture = Fixture::cache();
     for (change, reply) in [("SET a 2", "*-1"), ("HSET h f 2", "*-1"), ("SET x 2", "*1 +OK")] {
         fixture.check(&[("WATCH a h", "+OK")]);
         fixture.send(change);
@@ -47,7 +62,7 @@ fn a_change_of_a_watched_key_aborts_the_transaction() {
 
 #[test]
 fn a_watched_key_that_is_created_and_deleted_aborts_the_transaction() {
-    let mut fixture = cache();
+    let mut fixture = Fixture::cache();
     for (changes, reply) in [
         (&["SET k 1", "DEL k"][..], "*-1"),
         (&["HSET k f 1", "HDEL k f"], "*-1"),
@@ -69,7 +84,7 @@ const RATE_LIMIT_SCRIPT: &str = "\"local n = redis.call('INCR', KEYS[1]) \
 
 #[test]
 fn scripts_run_on_the_store() {
-    let mut fixture = cache();
+    let mut fixture = Fixture::cache();
     fixture.check(&[
         (&format!("EVAL {RATE_LIMIT_SCRIPT} 1 hits 10"), ":1"),
         (&format!("EVAL {RATE_LIMIT_SCRIPT} 1 hits 10"), ":2"),
@@ -90,7 +105,7 @@ fn scripts_run_on_the_store() {
 
 #[test]
 fn scripts_can_access_undeclared_keys() {
-    let mut fixture = cache();
+    let mut fixture = Fixture::cache();
     fixture.check(&[
         ("MSET w:1 7 w:2 x other 1", "+OK"),
         ("HSET w:h a 1", ":1"),
@@ -108,7 +123,7 @@ fn scripts_can_access_undeclared_keys() {
 
 #[test]
 fn scripts_read_their_own_writes_and_a_timeout_discards_them() {
-    let mut fixture = cache();
+    let mut fixture = Fixture::cache();
     fixture.check(&[
         ("ZADD z 1 a 3 c", ":2"),
         (
@@ -126,7 +141,7 @@ fn scripts_read_their_own_writes_and_a_timeout_discards_them() {
 
 #[test]
 fn unsupported_commands_fail_in_scripts() {
-    let mut fixture = cache();
+    let mut fixture = Fixture::cache();
     fixture.send("SET a 1");
     for (call, reason) in [
         ("'LPUSH', 'l', 1", "ERR LPUSH needs one order for all nodes"),
@@ -145,7 +160,7 @@ fn unsupported_commands_fail_in_scripts() {
 /// Rate limiters count on every node, and must not lose the increments of other nodes.
 #[test]
 fn increments_by_scripts_on_two_nodes_add_up() {
-    let mut fixtures = [cache(), Fixture::named("b")];
+    let mut fixtures = [Fixture::cache(), Fixture::named("b")];
     fixtures[1].shared.is_cache = true;
     for fixture in &mut fixtures {
         fixture.send(&format!("EVAL {RATE_LIMIT_SCRIPT} 1 hits 10"));

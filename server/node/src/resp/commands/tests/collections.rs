@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn hashes_sets_and_sorted_sets_answer_as_in_redis() {
-    Fixture::new(None).check(&[
+    Fixture::cache().check(&[
         ("HSET h a 1 b 2", ":2"),
         ("HSET h a 3", ":0"),
         ("HINCRBY h a 4", ":7"),
@@ -46,11 +46,13 @@ fn hashes_sets_and_sorted_sets_answer_as_in_redis() {
 }
 
 #[test]
-fn the_error_for_list_commands_names_a_cell() {
+fn errors_that_recommend_a_cell_name_a_server() {
     let mut fixture = Fixture::new(None);
     fixture.node.set_tags(Instant::ZERO, [("coord-redis", "0.0.0.0:6380")]).unwrap();
     let reply = fixture.send("LPUSH l a");
     assert!(reply.ends_with("ask a server of kv-demo cell, such as 127.0.0.1:6380"), "{reply}");
+    let reply = fixture.send("SPOP s");
+    assert!(reply.contains("kv-demo cell, such as 127.0.0.1:6380, or start"), "{reply}");
 }
 
 #[test]
@@ -139,7 +141,7 @@ fn keys_of_all_kinds_are_found() {
 
 #[test]
 fn strings_can_be_changed_in_parts() {
-    Fixture::new(None).check(&[
+    Fixture::cache().check(&[
         ("APPEND t ab", ":2"),
         ("APPEND t cd", ":4"),
         ("EXPIRE t 10", ":1"),
