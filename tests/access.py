@@ -68,7 +68,7 @@ def tokens_change_under_load(context: Context) -> None:
     tokens = {name: access.create(name, "--write-keys", f"{name}/") for name in ("steady", "replaced", "revoked")}
     server = context.cell(["a"], flags=access.flags)["a"]
     server.start()
-    servers = [server, context.node("node", *access.flags)]
+    servers = [server, context.node("node", "--dev", *access.flags)]
     for each in servers:
         each.wait_ready()
     clients = {name: start_clients(servers, name, token) for name, token in tokens.items()}

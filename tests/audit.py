@@ -40,6 +40,7 @@ def cell_and_node(context: Context) -> None:
     wait_until(lambda: node.put("/v1/kv/a", "1").ok, "the node forwards")
     wait_for_line(leader, 'forwarded_for="192.0.2.7, 127.0.0.1"', "PUT /v1/kv")
 
+    node.wait_ready()
     expect(node.get("/backup").ok, "the node makes no backup")
     wait_for_line(node, "allowed", 'token="admin"', "GET /backup")
     backup = leader.cli("cell", "backup", context.folder / "backup", "--token-file", access.token_file("admin"))
@@ -54,7 +55,7 @@ def missing_certificate(context: Context) -> None:
     access, certificate = AccessFile(context.program, context.folder), Certificate(context.folder)
     token = access.create("shop", "--metrics")
     flags = [*access.flags, "--audit-log", "-", *certificate.flags("http"), "--http-tls-client-ca", certificate.ca]
-    node = Node(context.program, context.folder, "node", *flags)
+    node = Node(context.program, context.folder, "node", "--dev", *flags)
     node.tls, node.headers = certificate.client_context(), {"X-Consul-Token": token}
     node.start()
     node.wait_ready()

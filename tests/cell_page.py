@@ -86,7 +86,7 @@ def check(program, open_page, sizes):
             page.banner("Degraded", "The cell has no failure tolerance")
             page.until("the server is named", lambda: "The cell's server c " in page.one("#also").text)
             assert "cannot lose a server" in page.one("#cell-tile").text
-            start("node", "--name", "n", "--join", f"127.0.0.1:{gossip[0]}",
+            start("node", "--in-memory", "--name", "n", "--join", f"127.0.0.1:{gossip[0]}",
                   "--bind", f"127.0.0.1:{ports[9]}", "--http", f"127.0.0.1:{ports[10]}")
             wait_until(lambda: request("127.0.0.1", ports[10], "PUT", f"/kv/{key}", "at the node").ok, "the node serves", 20, 0.1)
             page = open_page(f"http://127.0.0.1:{ports[10]}/", "#servers tr")

@@ -75,7 +75,7 @@ def client_certificates_are_always_verified(context: Context) -> None:
     """A port that requires client certificates resumes no session, in either version of TLS."""
     certificate = Certificate(context.folder)
     flags = [*certificate.flags("http"), "--http-tls-client-ca", certificate.ca]
-    node = Node(context.program, context.folder, "node", *flags)
+    node = Node(context.program, context.folder, "node", "--dev", *flags)
     node.tls = tls = certificate.client_context()
     tls.load_cert_chain(certificate.cert, certificate.key)
     node.start()

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Kills a node with `kill -9` while clients write to it, again and again, and looks whether its disk kept its word.
 
-The node syncs every write before it acknowledges it. After each restart every key must have the last value that was
+By default, the node syncs every write before it acknowledges it. After each restart every key must have the last value that was
 acknowledged, or a later one that was on its way.
 
 The node listens on 127.78.0.1.
@@ -76,12 +76,15 @@ def main():
     args = parser.parse_args()
     rng = random.Random(args.seed)
     with tempfile.TemporaryDirectory() as folder:
-        node = new_node(0, args.program, scratch_folder(), "--data-dir", folder, "--fsync", "always")
+        node = new_node(0, args.program, scratch_folder(), "--data-dir", folder)
         clients = [Client(node, number, args.seed) for number in range(CLIENTS)]
         try:
             for crash in range(args.times + 1):
                 node.start()
                 wait_for_members(node)
+                if crash == 0:
+                    # Only a new store waits for other nodes. After a crash, the node must serve at once.
+                    node.wait_ready()
                 lost = [line for client in clients for line in client.check()]
                 if lost:
                     print_log_tails()

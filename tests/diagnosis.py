@@ -199,7 +199,8 @@ def wrong_key(context: Context) -> None:
     cluster.start_healthy()
     http = "127.0.0.1:30501"
     words = ("--bind", "192.0.2.1:7950", "--http", http, "--join", "192.0.2.1", "--label", "production")
-    context.spawn("stranger", context.program, "node", *words, "--encrypt-key-file", context.folder / "wrong")
+    words += ("--in-memory", "--encrypt-key-file", context.folder / "wrong")
+    context.spawn("stranger", context.program, "node", *words)
     cluster.expect_cause("none of the keys can decrypt.*--encrypt-key-file")
     cluster.open_page(http, token=None)
     cluster.expect_cause("refuses this node.*--encrypt-key-file", http=http, token=None)

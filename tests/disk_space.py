@@ -124,7 +124,7 @@ def cleanup_on_nearly_full_disk(context: Context) -> None:
     """A node drops tombstones that lie on every page of its file, though its disk has no space for a copy of those pages."""
     disk = mount_disk(context)
     node = context.node("a", data_dir=disk / "a")
-    node.wait_listening()
+    node.wait_ready()
     with node.redis() as redis:
         for first in range(0, 10_000, 500):
             keys = [f"{number:05}".ljust(200, "x") for number in range(first, first + 500)]

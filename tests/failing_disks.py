@@ -16,6 +16,8 @@ from sick_disk import slow_syncs
 BLOCK = 4096
 # The ioctl that returns the position of a file's block on its device.
 FIBMAP = 1
+# Only with this policy does a node acknowledge a write before the sync, so that a leave has to wait for the disk.
+EVERYSEC = ("--fsync", "everysec")
 
 
 class ThinDisk:
@@ -242,19 +244,22 @@ def server_stops_on_hanging_disk(context: Context) -> None:
 
 def node_leaves_on_slow_disk(context: Context) -> None:
     """A lone node's leave waits for a slow disk, and reports a possible loss if the disk outlasts the time limit."""
-    for name, limit, is_clean in ("slow", "60s", True), ("hanging", "3s", False):
-        node = context.node(name, "--leave-timeout", limit, data_dir=context.folder / name)
+    slow, hanging = (
+        context.node(name, *EVERYSEC, "--leave-timeout", limit, data_dir=context.folder / name)
+        for name, limit in (("slow", "60s"), ("hanging", "3s"))
+    )
+    for node, is_clean in (slow, True), (hanging, False):
         wait_until(lambda node=node: node.put("/kv/first", "x").ok, "the node takes writes")
         with slow_syncs(context, node, 2_500):
             expect(node.put("/kv/last", "x").ok, "the write is refused")
             output = node.cli("leave", timeout=90)
         is_reported = "has not confirmed the last write" in output.text
-        expect((output.ok, is_reported) == (is_clean, not is_clean), f"the report on a {name} disk is wrong:", output)
+        expect((output.ok, is_reported) == (is_clean, not is_clean), f"a {node.name} disk is misreported:", output)
 
 
 def second_signal_ends_wait_for_disk(context: Context) -> None:
     """A second signal stops a lone node whose leave waits for a slow disk."""
-    node = context.node("a", data_dir=context.folder / "a")
+    node = context.node("a", *EVERYSEC, data_dir=context.folder / "a")
     wait_until(lambda: node.put("/kv/first", "x").ok, "the node takes writes")
     with slow_syncs(context, node, 4_000):
         expect(node.put("/kv/last", "x").ok, "the write is refused")

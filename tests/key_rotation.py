@@ -30,7 +30,7 @@ class Key:
     def __init__(self, context: Context, name: str) -> None:
         self.path, self.text = context.folder / f"{name}.key", context.cli("keygen").stdout
         self.copy_to(self.path)
-        described = context.cli("node", "--check", "--encrypt-key-file", self.path)
+        described = context.cli("node", "--in-memory", "--check", "--encrypt-key-file", self.path)
         self.fingerprint: str = re.findall(r"The key (\w{16})", described.stdout)[0]
 
     def copy_to(self, path: Path) -> Path:

@@ -30,7 +30,7 @@ def ip(number):
 
 
 def start(program, number, log):
-    command = [program, "node", "--name", f"node{number}", "--bind", f"{ip(number)}:{GOSSIP}"]
+    command = [program, "node", "--in-memory", "--name", f"node{number}", "--bind", f"{ip(number)}:{GOSSIP}"]
     command += ["--http", f"{ip(number)}:{HTTP}", "--resp", f"{ip(number)}:6379"]
     command += ["--join", f"{ip(0)}:{GOSSIP}"] if number else []
     return subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=log)

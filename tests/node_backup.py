@@ -123,7 +123,7 @@ def restore_one_voter(context: Context, algorithm: str, is_whole_directory: bool
     deadline = time.monotonic() + 4
     while time.monotonic() < deadline:
         epoch = read_epoch(c)
-        expect(epoch is None or epoch > forgotten, "a second leader is elected in the epoch", epoch)
+        expect(epoch is None, "a leader is elected with the restored vote, in the epoch", epoch)
         time.sleep(0.05)
     expect("takes no part in elections" in a.log(), "the log does not explain why there is no leader")
     b.start()

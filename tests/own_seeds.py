@@ -75,7 +75,7 @@ def one_port_at_two_addresses(context: Context) -> None:
     set_host_names(context, "seed.example", "127.0.0.1", "127.0.0.2")
     host.start("--name", "one", "--bind", "127.0.0.1", "--join", "seed.example")
     flags = ["--name", "two", "--bind", "127.0.0.2", "--http", "127.0.0.1:30501", "--join", "seed.example"]
-    context.spawn("two", context.program, "node", *flags, wrapper=host.wrapper)
+    context.spawn("two", context.program, "node", "--in-memory", *flags, wrapper=host.wrapper)
     wait_until(lambda: host.view()["live"] == 2, "the nodes meet", interval=0.2)
 
 

@@ -196,7 +196,7 @@ def check_rights(program, browser, folder):
     """A token that may only read some keys gets those keys, and the page does not claim that all is well."""
     access = AccessFile(program, scratch_folder())
     token = access.create("reader", "--read-keys", "app/")
-    node = start_node(program, "guarded", *access.flags, "--require-token")
+    node = start_node(program, "guarded", "--dev", *access.flags, "--require-token")
     browser.execute_cdp_cmd("Network.enable", {})
     browser.execute_cdp_cmd("Network.setExtraHTTPHeaders", {"headers": {"Authorization": f"Bearer {token}"}})
     try:

@@ -70,6 +70,7 @@ def second_signal(context: Context) -> None:
 def decommission(context: Context) -> None:
     """A node can be removed with its disk only once another node has its keys."""
     holder = context.node("holder", data_dir=context.folder / "data")
+    holder.wait_ready()
     expect(holder.put("/kv/colour", "red").ok, "the write is refused")
     expect(holder.cli("leave", "--decommission").code == EXIT_LOSSES, "the only copy may be deleted")
     holder.wait()

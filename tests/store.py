@@ -106,7 +106,7 @@ def wait_for_members(node, live=1):
     def sees_them():
         assert node.is_running, f"{node.host} has ended with {node.popen.returncode}"
         members, readiness = connection.ask(["/members", "/readyz"]) or ["", None]
-        # One that is alone answers, though it counts as ready only later.
+        # A lone node with a complete store answers, though it counts as ready only later.
         return members.count('"state":"alive"') == live and (live == 1 or readiness is not None)
 
     wait_until(sees_them, f"{node.host} sees {live} members", START_WITHIN_S, 0.01)

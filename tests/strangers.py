@@ -127,7 +127,8 @@ def crowd_client_ports(context: Context, certificate: Certificate | None) -> Non
     access = AccessFile(context.program, context.folder)
     token = access.create("team", "--metrics")
     keys = key_flags(context)
-    for process in (Node(context.program, context.folder, "node"), Cell(context.program, context.folder, ["a"])["a"]):
+    node = Node(context.program, context.folder, "node", "--dev")
+    for process in (node, Cell(context.program, context.folder, ["a"])["a"]):
         audit = context.folder / f"{process.name}.audit"
         process.headers["X-Consul-Token"] = token
         dns_port = free_port() if process.subcommand == "node" else None

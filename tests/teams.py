@@ -118,8 +118,9 @@ def errors_hide_passwords(context: Context) -> None:
     services = context.folder / "services"
     services.mkdir()
     (services / "web.json").write_text(json.dumps({"service": {"name": "web", "address": url}}))
-    commands: list[list[object]] = [["node", "--check", flag, url] for flag in ("--cell", "--join", "--http", "--bind")]
-    commands += [["node", "--check", "--config", config], ["node", "--check", "--services", services]]
+    check_node = ["node", "--in-memory", "--check"]
+    commands: list[list[object]] = [[*check_node, flag, url] for flag in ("--cell", "--join", "--http", "--bind")]
+    commands += [[*check_node, "--config", config], [*check_node, "--services", services]]
     commands += [["members", "--http", url], ["members", url], ["cell", "status", "--http", url]]
     commands += [["lock", "--http", url, "a", "--", "true"], ["chat", "--group", "a", "--cell", url]]
     commands += [["import", source, url] for source in (url, url.replace("http", "redis"))]

@@ -16,7 +16,7 @@ class Job:
 
     def __init__(self, context: Context, template: str) -> None:
         self.audit_log, pid_file = context.folder / "audit.log", context.folder / "pid"
-        self.node = Node(context.program, context.folder, "n", "--audit-log", self.audit_log)
+        self.node = Node(context.program, context.folder, "n", "--dev", "--audit-log", self.audit_log)
         command = shlex.join(["sh", "-c", 'echo $$ >"$0"; exec "$@"', *map(str, [pid_file, *self.node.command_line()])])
         (context.folder / "start.sh").write_text(f"{command} >n.log 2>&1 &\nsleep 300\n")
         self.shell, self.terminal = pty.fork()

@@ -34,7 +34,11 @@ def start_both(context: Context) -> list[Node]:
     # In a network of its own, the loopback counts only the traffic of these nodes.
     enter_namespaces(network=True)
     programs = {"new": context.program, "old": context.args.released.resolve()}
-    nodes = [Node(path, context.folder, name, data_dir=context.folder / name) for name, path in programs.items()]
+    # Releases differ in their default policy, and the figures must not depend on it.
+    nodes = [
+        Node(path, context.folder, name, "--fsync", "everysec", data_dir=context.folder / name)
+        for name, path in programs.items()
+    ]
     for node in nodes:
         node.start()
         node.wait_ready()

@@ -41,7 +41,7 @@ done
 start() {
     local side=$1
     shift
-    ip netns exec "$tag-$side" "$kv" node "$@" >/dev/null &
+    ip netns exec "$tag-$side" "$kv" node --in-memory "$@" >/dev/null &
     pids+=($!)
 }
 on_a() { ip netns exec "$tag-a" "$@"; }
@@ -63,6 +63,7 @@ start b --bind "$b:7946" --join "$a:7946" 2>"$work/b.log"
 sees_two() { "$1" "$kv" members --format json | grep -q '"live": 2'; }
 until_true sees_two on_a
 until_true sees_two on_b
+until_true on_a curl -fsS http://127.0.0.1:30500/readyz
 on_a curl -fsS 'http://127.0.0.1:30500/add?key=color&val=green'
 has_green() { test "$(on_b curl -fsS 'http://127.0.0.1:30500/get?key=color')" = green; }
 until_true has_green
@@ -118,6 +119,7 @@ done
 sees_sixteen() { "$1" "$kv" members --http 127.0.0.1:30500 --format json | grep -q '"live": 16'; }
 until_true sees_sixteen on_a
 until_true sees_sixteen on_b
+until_true on_a curl -fsS http://127.0.0.1:30500/readyz
 on_a curl -fsS 'http://127.0.0.1:30500/add?key=mgossip&val=better'
 has_better() { test "$(on_b curl -fsS 'http://127.0.0.1:30507/get?key=mgossip')" = better; }
 until_true has_better

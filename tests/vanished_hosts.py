@@ -80,13 +80,13 @@ def start(context: Context, *words: str) -> Process:
 def node(context: Context) -> None:
     """A node, which runs on mio, acknowledges every ping of a healthy host."""
     create_subnet()
-    check_port(start(context, "node", "--bind", f"{IPV4}1:{PORT}"), IPV4, PING)
+    check_port(start(context, "node", "--dev", "--bind", f"{IPV4}1:{PORT}"), IPV4, PING)
 
 
 def node_on_ipv6(context: Context) -> None:
     """The same holds while neighbour discovery fails."""
     create_subnet()
-    check_port(start(context, "node", "--bind", f"[{IPV6}1]:{PORT}"), IPV6, PING)
+    check_port(start(context, "node", "--dev", "--bind", f"[{IPV6}1]:{PORT}"), IPV6, PING)
 
 
 def cell(context: Context) -> None:
@@ -99,7 +99,7 @@ def cell(context: Context) -> None:
 def dns(context: Context) -> None:
     """A node's DNS server answers every query of a healthy host."""
     create_subnet()
-    check_port(start(context, "node", "--bind", "127.0.0.1:7000", "--dns", f"{IPV4}1:{PORT}"), IPV4, DNS_QUERY)
+    check_port(start(context, "node", "--dev", "--bind", "127.0.0.1:7000", "--dns", f"{IPV4}1:{PORT}"), IPV4, DNS_QUERY)
 
 
 if __name__ == "__main__":

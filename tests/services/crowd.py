@@ -136,9 +136,10 @@ def compare(what, crowd):
 
 folder = tempfile.mkdtemp(prefix='crowd-')
 node = subprocess.Popen([options.kv_demo, 'node', '--name', 'a', '--bind', f'127.0.0.1:{GOSSIP}', '--http', f'127.0.0.1:{HTTP}',
-                         '--data-dir', f'{folder}/a'], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+                         '--data-dir', f'{folder}/a', '--fsync', 'everysec'], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 try:
-    for _ in range(200):
+    # A first node serves only after it has waited 10 s for other members.
+    for _ in range(600):
         try:
             api = Api()
             api.ask('GET', 'health/service/web')

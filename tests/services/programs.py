@@ -150,7 +150,7 @@ def run_inside(program, work, names):
     start(work, "cell", [program, "cell", "--name", "cell", "--expect", "1", "--data-dir", "cell", "--bind", "127.0.0.1:7000",
                          "--http", f"127.0.0.1:{CELL}"])
     start(work, "node", [program, "node", "--name", "node", "--bind", "127.0.0.1:7001", "--http", f"127.0.0.1:{NODE}",
-                         "--join", "127.0.0.1:7000"])
+                         "--in-memory", "--join", "127.0.0.1:7000"])
     wait_for("the node has found the cell's leader", lambda: ask(NODE, "status/leader"))
     for name in names:
         PROGRAMS[name][1](work)

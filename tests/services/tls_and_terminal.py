@@ -18,7 +18,7 @@ import threading
 sys.dont_write_bytecode = True
 from agent_api import ask, wait_for  # noqa: E402
 
-NODE = [sys.argv[1], "node", "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0"]
+NODE = [sys.argv[1], "node", "--dev", "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0"]
 
 
 class Site(http.server.BaseHTTPRequestHandler):

@@ -38,7 +38,7 @@ declare -A node web
 machine() { # ADDRESS ARGUMENT...
     local address=$1
     shift
-    "$kv" node --name "node-${address##*.}" --bind "$address" --http "$address:8500" --dns "$address:53" "$@" \
+    "$kv" node --in-memory --name "node-${address##*.}" --bind "$address" --http "$address:8500" --dns "$address:53" "$@" \
         >"node-$address.out" 2>"node-$address.log" &
     node[$address]=$!
     mkdir "$address"
@@ -133,7 +133,7 @@ all_see "a service that died alone" 127.0.0.3
 
 # Two hosts on that wire, which have no address of each other.
 "$kv" keygen >keys
-found() { "$kv" node --name "$1" --bind "$2" --http "$2:8501" --join lan --label lan --encrypt-key-file keys >/dev/null 2>"lan-$1.log"; }
+found() { "$kv" node --in-memory --name "$1" --bind "$2" --http "$2:8501" --join lan --label lan --encrypt-key-file keys >/dev/null 2>"lan-$1.log"; }
 export kv
 export -f found
 found ada 10.77.0.1 &
