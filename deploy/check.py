@@ -49,11 +49,13 @@ def start_cell(arguments, environment):
 
 
 def check(name, command, arguments, variables):
-    """Checks that a node or a cell's server starts with these flags and variables."""
+    """Checks that a node or a cell's server starts with these flags and variables, and keeps its data on disk."""
     flags = re.findall(r"^ +--([\w-]+)", run(program, command, "--help"), re.MULTILINE)
     known = {"KV_DEMO_" + flag.replace("-", "_").upper() for flag in flags} | {"KV_DEMO_HTTP_TOKEN"}
     if strange := variables.keys() - known:
         sys.exit(f"{name}: the program knows no {', '.join(sorted(strange))}")
+    if not variables.get("KV_DEMO_DATA_DIR"):
+        sys.exit(f"{name}: KV_DEMO_DATA_DIR is not set, so the data would not survive a restart")
     if command == "node":
         run(program, "node", "--check", *arguments, env={**os.environ, **variables})
     else:
@@ -74,7 +76,7 @@ def check_dns_port(unit: Path) -> None:
     # With `noroot`, user 0 gets no capabilities for being root, just like the unit's dynamic user.
     command += ["setpriv", "--no-new-privs", "--securebits=+noroot", f"--bounding-set={capabilities('CapabilityBoundingSet')}"]
     command += [f"--{flag}={capabilities('AmbientCapabilities')}" for flag in ("inh-caps", "ambient-caps")]
-    command += [str(program), "node", "--bind", "127.0.0.1:7946"]
+    command += [str(program), "node", "--in-memory", "--bind", "127.0.0.1:7946"]
     environment = {**os.environ, "KV_DEMO_DNS": "127.0.0.1:53"}
     with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as node:
         log = ""

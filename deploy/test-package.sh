@@ -61,12 +61,13 @@ shows() { # PATTERN COUNT COMMAND...
     echo "\`${*:3}\` never shows '$1' $2 times: $(cat shown)"
     exit 1
 }
-for i in 1 2 3; do kv-demo node --name node$i --bind 127.0.0.1:3000$i --http 127.0.0.1:3050$i --join 127.0.0.1:30001 & done
+for i in 1 2 3; do kv-demo node --name node$i --data-dir node$i --bind 127.0.0.1:3000$i --http 127.0.0.1:3050$i --join 127.0.0.1:30001 & done
 shows ' alive ' 3 rumormill members --http 127.0.0.1:30503
+shows '^the node is ready' 1 curl -fsS http://127.0.0.1:30501/readyz
 curl -fsS 'http://127.0.0.1:30501/add?key=color&val=green'
 shows '^green$' 1 curl -fsS 'http://127.0.0.1:30503/get?key=color'
 
-rumormill node --name dns --bind 127.0.0.1:30004 --http 127.0.0.1:30504 --dns 127.0.0.1:8600 --join 127.0.0.1:30001 &
+rumormill node --name dns --data-dir dns --bind 127.0.0.1:30004 --http 127.0.0.1:30504 --dns 127.0.0.1:8600 --join 127.0.0.1:30001 &
 rumormill service add web --port 8080 --http 127.0.0.1:30502
 shows ' 8080 ' 1 dig @127.0.0.1 -p 8600 +short SRV web.service.consul
 

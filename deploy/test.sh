@@ -99,7 +99,7 @@ mapfile -t health < <(said Healthcheck.Test | sed 1d)
 # ── Two nodes ────────────────────────────────────────────────────────────────────────────────────
 
 # `ip netns exec` becomes the node, so that signals reach it.
-ip netns exec "$tag-out" "$kv" node --name out --encrypt-key-file "$work/keys" >/dev/null 2>"$work/out.log" &
+ip netns exec "$tag-out" "$kv" node --name out --in-memory --encrypt-key-file "$work/keys" >/dev/null 2>"$work/out.log" &
 outside=$!
 in_container "${entry[@]}" --name in --join seed.test >/dev/null 2>"$work/in.log" &
 inside=$!
