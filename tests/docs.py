@@ -254,7 +254,7 @@ def walk(function):
 
 def start_seed(m, flags=""):
     """Starts the node that the pages call seed.example.org."""
-    m.start(f"kv-demo node --name seed --bind 192.0.2.9:7946 --http 127.0.0.1:30599 {flags}")
+    m.start(f"kv-demo node --dev --name seed --bind 192.0.2.9:7946 --http 127.0.0.1:30599 {flags}")
 
 
 # Leaves the gossip port of the seed's address to the seed.
@@ -269,8 +269,8 @@ def read_sample(page, command):
 @walk
 def readme(m):
     first, second, put, *reads = section("README.md#run-nodes-on-two-machines")
-    m.type([first, put], replace={"one$": "one --bind 192.0.2.1:7946"})
-    m.type([second], replace={"$": " --bind 192.0.2.2:7946 --http 127.0.0.1:30502"})
+    m.type([first, put], replace={"--name one": "--name one --bind 192.0.2.1:7946"})
+    m.type([second], replace={"kv-data": "kv-data-two", "$": " --bind 192.0.2.2:7946 --http 127.0.0.1:30502"})
     m.type(reads, shows={"kv get": "^green", "members": "one.*alive.*two.*alive"}, replace={"$": " --http 127.0.0.1:30502"})
 
 
@@ -374,7 +374,7 @@ def chubbygo(m):
 def elections(m):
     m.type("how-to/elections.md#start-an-election", shows={"kv-demo leader": "epoch"})
     m.stop()
-    m.start("kv-demo node --name ada")
+    m.start("kv-demo node --dev --name ada")
     m.type("how-to/elections.md#ask-who-leads", shows={"leader": "ada"})
 
 
@@ -457,7 +457,7 @@ def operating(m):
     m.type("how-to/store.md#back-up-the-store")
     m.stop()
 
-    m.start("kv-demo node")
+    m.start("kv-demo node --dev")
     m.type("how-to/store.md#read-and-write-keys", shows={"kv get": "green", "kv list": "config/color", "kv watch": "green"})
     for words, output in re.findall(r"^\| `(kv .+)` \| `({.+})` \|$", (ROOT / "docs/reference/clients.md").read_text(), re.M):
         m.run(f"kv-demo {words} --format json", re.escape(output))
@@ -477,8 +477,8 @@ def operating(m):
 @walk
 def members(m):
     start_seed(m)
-    m.start("kv-demo node --name a --bind 192.0.2.1:7946 --tag role=web")
-    m.start("kv-demo node --name c --bind 192.0.2.2:7946 --http 127.0.0.1:30502 --join 192.0.2.1")
+    m.start("kv-demo node --dev --name a --bind 192.0.2.1:7946 --tag role=web")
+    m.start("kv-demo node --dev --name c --bind 192.0.2.2:7946 --http 127.0.0.1:30502 --join 192.0.2.1")
     m.type("how-to/nodes.md#find-the-cluster")
     m.type("how-to/nodes.md#see-who-is-there", shows={"--watch": "seed", "--tag": "role=web", "doctor": "no problem"})
     m.write_script("reload-proxy", "echo $SERF_EVENT > event")
@@ -489,7 +489,7 @@ def members(m):
 @walk
 def troubleshooting(m):
     start_seed(m)
-    m.start("kv-demo node --bind 192.0.2.1:7946 --join seed.example.org --resp 127.0.0.1:6379 --dns 127.0.0.1:8600")
+    m.start("kv-demo node --dev --bind 192.0.2.1:7946 --join seed.example.org --resp 127.0.0.1:6379 --dns 127.0.0.1:8600")
     m.start("kv-demo cell --expect 1 --data-dir a --bind 127.0.0.1:7201 --resp 127.0.0.1:6380")
     m.type("how-to/troubleshooting.md", shows={"doctor": "no problem", "members": "seed", "status": "leads"})
     metrics = m.run("curl http://127.0.0.1:30500/metrics") + m.run("curl http://127.0.0.1:8500/metrics")
