@@ -5,7 +5,7 @@
 //!
 //! ```toml
 //! [dev-dependencies]
-//! rumormill-tokio = { version = "0.1", features = ["simulation"] }
+//! rumormill-tokio = { version = "0.2", features = ["simulation"] }
 //! ```
 //!
 //! # A test

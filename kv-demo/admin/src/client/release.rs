@@ -11,6 +11,8 @@ use super::raw::RawResponse;
 use crate::routing::LOOKUP_TIMEOUT;
 
 const OWN_VERSION: &str = env!("CARGO_PKG_VERSION");
+/// The last release. The numbers alone do not show which release came before a new series, so `.ci/begin-release` sets this.
+const PREVIOUS_RELEASE: &str = "0.1.9";
 
 impl NodeClient {
     /// Explains a response by the server's age, if the server lacks the requested route and is too old.
@@ -28,31 +30,27 @@ impl NodeClient {
 
 /// Says that the server at `addr` is too old, if its metrics show a release before the previous one.
 pub(crate) fn explain_old_release(addr: &SeedAddr, metrics: &str) -> Option<String> {
-    let release = find_old_release(metrics, OWN_VERSION)?;
+    let release = find_old_release(metrics, PREVIOUS_RELEASE)?;
     Some(format!(
         "the server at {addr} runs release {release}, which is too old for this command of release {OWN_VERSION}: use \
          the server's own program, or upgrade the server one release at a time"
     ))
 }
 
-/// Returns the release that the metrics show, if another release lies between that one and `own_version`.
-fn find_old_release<'a>(metrics: &'a str, own_version: &str) -> Option<&'a str> {
+/// Returns the release that the metrics show, if that release is older than `previous`.
+fn find_old_release<'a>(metrics: &'a str, previous: &str) -> Option<&'a str> {
     let Some((_, labels)) = metrics.split_once("rumormill_build_info{version=\"") else {
         // The first releases export other metrics, but not their version.
         let has_metrics = metrics.lines().any(|line| line.starts_with("rumormill_"));
         return has_metrics.then_some("0.1.3 or earlier");
     };
     let (version, _) = labels.split_once('"')?;
-    let (series, patch) = split_version(version)?;
-    let (own_series, own_patch) = split_version(own_version)?;
-    // The numbers do not show which release was the last of its series.
-    (series == own_series && own_patch.saturating_sub(patch) > 1).then_some(version)
+    (parse_version(version)? < parse_version(previous)?).then_some(version)
 }
 
-/// Splits a version such as `0.1.7` into its series `0.1` and its patch number 7.
-fn split_version(version: &str) -> Option<(&str, u32)> {
-    let (series, patch) = version.rsplit_once('.')?;
-    Some((series, patch.parse().ok()?))
+/// Parses a version such as `0.1.7` into its numbers.
+fn parse_version(version: &str) -> Option<Vec<u32>> {
+    version.split('.').map(|number| number.parse().ok()).collect()
 }
 
 #[cfg(test)]
@@ -87,9 +85,10 @@ mod tests {
 
     #[test]
     fn only_releases_before_the_previous_one_are_too_old() {
-        assert_eq!(find_old_release(&build_info("0.1.9"), "0.1.11"), Some("0.1.9"));
+        assert_eq!(find_old_release(&build_info("0.1.9"), "0.1.10"), Some("0.1.9"));
+        assert_eq!(find_old_release(&build_info("0.1.9"), "0.2.0"), Some("0.1.9"));
         for version in ["0.1.10", "0.1.11", "0.1.13", "0.2.0", "unknown"] {
-            assert_eq!(find_old_release(&build_info(version), "0.1.11"), None, "{version}");
+            assert_eq!(find_old_release(&build_info(version), "0.1.10"), None, "{version}");
         }
         assert_eq!(find_old_release("permission denied\n", "0.1.11"), None);
     }
@@ -99,6 +98,7 @@ mod tests {
         for (metrics, expected) in [
             ("rumormill_members 3\n".to_owned(), "0.1.3 or earlier, which is too old"),
             (build_info("0.1.5"), "0.1.5, which is too old"),
+            (build_info(PREVIOUS_RELEASE), "is not a route"),
             (build_info(OWN_VERSION), "is not a route"),
         ] {
             let client = serve_only_metrics(metrics);
