@@ -1,6 +1,6 @@
 //! Drills in which a new store cannot get the keys of its cluster, so that its gate must stay closed.
 
-use rumormill_sim::{Bandwidth, Ratio};
+use rumormill_sim::Ratio;
 
 use super::super::checks::{Verdict, require};
 use super::super::cluster::{Fault, Seeds};
@@ -60,8 +60,7 @@ impl Fleet {
         }
         let newcomer = self.add_machine();
         self.start(newcomer);
-        let bandwidth = Bandwidth { bytes_per_second: 20_000, queue_bytes_max: 4_000 };
-        self.world.set_downlink(self.run(newcomer).id, Some(bandwidth));
+        self.slow_down_link(newcomer);
         self.join_if_needed(newcomer)?;
         self.expect_within(60 * SECOND, |fleet| {
             require!(!fleet.run(newcomer).sources.is_empty(), "no node answers the newcomer");

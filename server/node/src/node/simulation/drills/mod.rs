@@ -9,7 +9,7 @@ mod leave;
 mod start;
 mod vote;
 
-use rumormill_sim::Ratio;
+use rumormill_sim::{Bandwidth, Ratio};
 
 use super::checks::Verdict;
 use super::cluster::Seeds;
@@ -85,6 +85,13 @@ impl Fleet {
             self.kill(index);
         }
         Ok(())
+    }
+
+    /// Makes the link to a running node so slow that a large value needs several seconds.
+    fn slow_down_link(&mut self, index: usize) {
+        self.note(format_args!("the link of machine {index} is slow"));
+        let bandwidth = Bandwidth { bytes_per_second: 20_000, queue_bytes_max: 4_000 };
+        self.world.set_downlink(self.run(index).id, Some(bandwidth));
     }
 
     fn expect_ready(&mut self, index: usize) -> Verdict {

@@ -1,6 +1,6 @@
 //! Drills in which a starting node and its peers answer each other late or never.
 
-use rumormill_sim::{Bandwidth, Ratio};
+use rumormill_sim::Ratio;
 
 use super::super::checks::{Verdict, require};
 use super::super::cluster::{Fault, Seeds};
@@ -59,13 +59,14 @@ impl Fleet {
         for &index in &victims {
             self.kill(index);
         }
-        if self.cluster.plan.has_server {
+        self.pass(SECOND / 2)?;
+        // An answer may have been on its way. The newcomer then waits for its sources, whatever a bystander says.
+        let is_unanswered = self.is_unanswered(newcomer);
+        if self.cluster.plan.has_server && self.run(newcomer).sources.is_empty() {
             self.expect_ready(newcomer)?;
             self.reached.insert(Rule::Bystander);
             return self.recover();
         }
-        self.pass(SECOND / 2)?;
-        let is_unanswered = self.is_unanswered(newcomer);
         self.pass(30 * SECOND)?;
         let awaits_gone = |fleet: &Self| {
             matches!(fleet.snapshot(newcomer).unwrap().unready(), Some(Unready::GoneNodes(_)))
@@ -90,16 +91,17 @@ impl Fleet {
         let is_newcomer = self.chance.happens(HALF);
         if is_newcomer {
             self.leave(&[1], false)?;
+        } else {
+            // A write may wait for the disk, and a fast link would carry the value meanwhile.
+            self.slow_down_link(1);
         }
         for _ in 0..3 {
             self.write_large_value(0);
         }
         if is_newcomer {
             self.start(1);
+            self.slow_down_link(1);
         }
-        self.note("the link of machine 1 is slow");
-        let bandwidth = Bandwidth { bytes_per_second: 20_000, queue_bytes_max: 4_000 };
-        self.world.set_downlink(self.run(1).id, Some(bandwidth));
         self.pass(9 * SECOND)?;
         require!(self.check_ready(1).is_err(), "machine 1 is ready, although it is far behind");
         self.recover()
