@@ -31,13 +31,19 @@ fn output() -> Renaming<Box<dyn Write>> {
 
 /// Reports the error with which the program exits.
 pub(crate) fn report_error(error: &str) {
-    let error = &hide_passwords(error);
+    report_lines([error]);
+}
+
+/// Reports an error that has several lines. A line break within one of these lines is escaped.
+pub(crate) fn report_lines<'a>(lines: impl IntoIterator<Item = &'a str>) {
+    let lines: Vec<_> = lines.into_iter().map(hide_passwords).collect();
     // A line of plain text would break the parser of a log in JSON.
     if IS_JSON.load(Ordering::Relaxed) && tracing::enabled!(Level::ERROR) {
-        return tracing::error!("{error}");
+        return tracing::error!("{}", lines.join("\n"));
     }
     // Errors quote files, flags and messages of other nodes, so they are escaped.
-    let _ = output().write_all(format!("kv-demo: {}\n", escape(error)).as_bytes());
+    let lines: Vec<_> = lines.iter().map(|line| escape(line)).collect();
+    let _ = output().write_all(format!("kv-demo: {}\n", lines.join("\n")).as_bytes());
 }
 
 /// Waits briefly until the log is written. Call this before the process exits.

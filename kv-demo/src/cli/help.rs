@@ -137,13 +137,14 @@ The key has 32 random bytes and is printed in base64. Serf and Consul accept it,
 only you can read, and give the same file to every node and server:
 
   (umask 077; kv-demo keygen > keys)
-  kv-demo node --encrypt-key-file keys";
+  kv-demo node --data-dir data --encrypt-key-file keys";
 
 /// `kv-demo node`.
 pub(super) const NODE: &str = "\
 Run a node: gossip, a key-value store and service discovery.
 
-`kv-demo node -h` shows how to try a cluster on one machine.
+A node must be told where its data lives, with --data-dir, --in-memory or --dev. `kv-demo node -h` shows how to try \
+a cluster on one machine.
 
 Each flag is also a variable and a key of the configuration file. For example, --data-dir is KV_DEMO_DATA_DIR and \
 data_dir. The exceptions are --config and --name, which have no key, and --check, which is only a flag. Flags override \

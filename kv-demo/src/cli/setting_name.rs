@@ -11,7 +11,7 @@ pub(super) fn variable_name(long: &str) -> String {
 
 /// The name under which the user has given a setting, which errors repeat.
 #[derive(Clone, Debug)]
-pub(super) enum SettingName {
+pub(crate) enum SettingName {
     /// A flag, by its long name without the dashes.
     Flag(String),
     /// An environment variable, by the long name of its flag.

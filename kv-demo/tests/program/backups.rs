@@ -75,6 +75,7 @@ fn a_restored_backup_without_keys_is_not_reported_as_a_lost_store() {
 fn a_backup_of_a_running_node_has_every_acknowledged_write_and_is_useless_if_truncated() {
     let dir = Dir::new("node-backup");
     let node = start_node(&dir, "a");
+    node.wait_value("key0", None);
     let (client, value) = (NodeClient::new(node.http), "v".repeat(10_000));
     for number in 0..100 {
         client.add(&format!("key{number}"), &value).unwrap();

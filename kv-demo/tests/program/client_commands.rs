@@ -388,7 +388,7 @@ fn run_in_namespace(name: &str, script: &str) -> [String; 2] {
     let mut command = Command::new("timeout");
     // `unshare` ignores SIGTERM while it waits for its child.
     command.args(["--signal=KILL", "60", "unshare", "-rn", "--pid", "--fork", "--kill-child"]);
-    command.args(["sh", "-c", script]).arg(binary().get_program());
+    command.args(["sh", "-c", script]).arg(binary().get_program()).env("KV_DEMO_IN_MEMORY", "true");
     texts(command.current_dir(dir.path()).output().unwrap())
 }
 

@@ -103,7 +103,8 @@ fn started_as_rumormill_the_program_calls_itself_so() {
     let link = dir.path().join("rumormill");
     std::os::unix::fs::symlink(binary().get_program(), &link).unwrap();
     let mut node = Command::new(&link);
-    node.args(["node", "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0"]).env("KV_DEMO_ZZZ", "1");
+    node.args(["node", "--dev", "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0"])
+        .env("KV_DEMO_ZZZ", "1");
     let node = Node::spawn(&dir, "a", &mut node);
     assert!(node.log().contains("`rumormill node --help`"), "{}", node.log());
     for (line, expected) in [
@@ -149,7 +150,8 @@ fn a_loopback_node_that_is_to_join_only_other_hosts_ends_with_the_reason() {
     };
     let has_namespaces = in_own_network("true").status().is_ok_and(|status| status.success());
     assert!(has_namespaces, "this needs unshare and ip, and the right to use them");
-    let node = |flags: &str| in_own_network(&format!("exec timeout 60 \"$0\" node {flags}"));
+    let node =
+        |flags: &str| in_own_network(&format!("exec timeout 60 \"$0\" node --in-memory {flags}"));
     for own in ["--bind 127.0.0.1", "--advertise 127.0.0.1"] {
         for seeds in ["10.91.0.1:7946", "10.91.0.1", "a/10.91.0.1,[fd00::1]:1"] {
             let said = refusal(&mut node(&format!("{own} --join '{seeds}'")));

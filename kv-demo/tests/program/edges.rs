@@ -70,10 +70,11 @@ fn a_host_with_ipv6_alone_listens_there_by_itself() {
     let has_namespaces = own_network().arg(HOST).status().is_ok_and(|status| status.success());
     assert!(has_namespaces, "this needs unshare and ip, and the right to use them");
     let dir = Dir::new("ipv6");
-    let script = format!("{HOST}; exec \"$0\" node --http 127.0.0.1:0");
+    let script = format!("{HOST}; exec \"$0\" node --in-memory --http 127.0.0.1:0");
     let node = Node::spawn(&dir, "a", own_network().arg(script).arg(binary().get_program()));
     assert_eq!(node.gossip.to_string(), "[fd00:93::1]:7946");
-    let script = format!("{HOST}; exec \"$0\" node --bind 0.0.0.0:7946 --http 127.0.0.1:0");
+    let script =
+        format!("{HOST}; exec \"$0\" node --in-memory --bind 0.0.0.0:7946 --http 127.0.0.1:0");
     let mut node = own_network();
     node.arg(script).arg(binary().get_program()).env("RUST_LOG", "off");
     let said = refusal(&mut node);

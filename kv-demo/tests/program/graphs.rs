@@ -80,7 +80,7 @@ fn a_network_is_described_and_keeps_the_names_of_its_nodes() {
     assert_eq!(String::from_utf8_lossy(&output.stderr), "cities.csv: 3 nodes, 2 links\n");
     let text = String::from_utf8(output.stdout).unwrap();
     let names: Vec<&str> = text.lines().filter(|line| line.starts_with('[')).collect();
-    assert_eq!(names, ["[nodes.Wien]", "[nodes.\"New York\"]", "[nodes.Graz]"]);
+    assert_eq!(names, ["[defaults]", "[nodes.Wien]", "[nodes.\"New York\"]", "[nodes.Graz]"]);
 }
 
 #[test]

@@ -179,7 +179,7 @@ fn a_client_beyond_the_limit_of_connections_can_send_its_body_and_read_the_refus
     let dir = Dir::new("full");
     let program = binary().get_program().to_str().unwrap().to_owned();
     let node_args = "--bind 127.0.0.1:0 --http 127.0.0.1:0 --name a";
-    let start = format!("ulimit -n 260 && exec '{program}' node {node_args}");
+    let start = format!("ulimit -n 260 && exec '{program}' node --dev {node_args}");
     let node = Node::spawn(&dir, "a", Command::new("sh").args(["-c", &start]));
     // A client that waits for a change is not idle, so the node does not evict it.
     let mut watchers = Vec::new();
@@ -252,7 +252,7 @@ fn idle_clients_do_not_lock_others_out() {
     let resp = SocketAddr::from(([127, 0, 0, 1], free_ports(1)));
     let node_args = "--bind 127.0.0.1:0 --http 127.0.0.1:0 --name a --resp";
     let program = binary().get_program().to_str().unwrap().to_owned();
-    let start = format!("ulimit -n 260 && exec '{program}' node {node_args} {resp}");
+    let start = format!("ulimit -n 260 && exec '{program}' node --dev {node_args} {resp}");
     let node = Node::spawn(&dir, "a", Command::new("sh").args(["-c", &start]));
     // Without limits, these connections would exhaust the node's file descriptors.
     let idle: Vec<TcpStream> = (0..300).map(|_| connect(node.http)).collect();

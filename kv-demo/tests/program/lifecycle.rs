@@ -4,7 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 
 use crate::common::dns::Dns;
-use crate::common::{Dir, Node, binary, free_ports, wait_for};
+use crate::common::{Dir, Node, binary, free_ports, lenient_http, misuse, wait_for};
 
 /// Reply to an inline Redis command.
 fn redis_reply(addr: SocketAddr, line: &str) -> String {
@@ -46,14 +46,43 @@ fn a_node_that_may_lack_keys_says_so_to_readers() {
     );
     assert!(redis_reply(resp, "INFO persistence").contains("loading:1\r\n"));
     assert_eq!(redis_reply(resp, "PING"), "+PONG\r\n+OK\r\n");
-    let (status, why) = a.get("/get?key=k");
-    assert!(status == 503 && why.contains("fetching"), "{status} {why}");
-    // A write does not depend on missing keys.
-    assert_eq!(a.get("/add?key=k&val=v").0, 200);
+    // A seed that refuses connections may hold keys just as well.
     drop(silent);
-    // Now the node is certain that there is no other member.
-    a.wait_value("k", Some("v"));
-    assert_eq!(redis_reply(resp, "GET k"), "$1\r\nv\r\n+OK\r\n");
+    let paths = [
+        "/get?key=k",
+        "/kv",
+        "/kv/k?wait_ms=100",
+        "/add?key=k&val=v",
+        "/del?key=k",
+        "/backup",
+        "/services",
+    ];
+    std::thread::scope(|scope| {
+        for url in paths.map(|path| format!("http://{}{path}", a.http)) {
+            scope.spawn(move || {
+                let mut answer = lenient_http().get(&url).call().unwrap();
+                assert_eq!(answer.status(), 503, "{url}");
+                assert_eq!(answer.headers()["rumormill-refusal"], "loading", "{url}");
+                assert!(answer.body_mut().read_to_string().unwrap().contains("--join"), "{url}");
+            });
+        }
+    });
+    assert!(redis_reply(resp, "SET k v").starts_with("-LOADING"));
+}
+
+#[test]
+fn a_node_refuses_to_start_until_it_knows_where_its_data_lives() {
+    let node = || {
+        let mut node = binary();
+        node.env_remove("KV_DEMO_IN_MEMORY").args(["node", "--bind", "127.0.0.1:0"]);
+        node
+    };
+    let refusal = misuse(&mut node());
+    let choices: Vec<_> =
+        refusal.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next()).collect();
+    assert_eq!(choices, ["--data-dir", "--in-memory", "--dev"], "{refusal}");
+    let both = misuse(node().arg("--dev").env("KV_DEMO_DATA_DIR", "data"));
+    assert!(both.contains("KV_DEMO_DATA_DIR"), "{both}");
 }
 
 #[test]

@@ -258,7 +258,8 @@ fn an_interrupted_node_that_is_alone_ends_at_once() {
 #[cfg(target_os = "linux")]
 fn a_node_outlives_its_terminal_if_it_was_told_to() {
     let dir = Dir::new("nohup");
-    let node_args = ["node", "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0", "--name", "a"];
+    let node_args =
+        ["node", "--dev", "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0", "--name", "a"];
     let mut nohup = std::process::Command::new("nohup");
     let mut a = Node::spawn(&dir, "a", nohup.arg(binary().get_program()).args(node_args));
     a.signal("HUP");
@@ -310,8 +311,8 @@ fn a_host_without_a_default_route_advertises_the_address_that_leads_to_its_seed(
     let has_namespaces = own_network().arg(HOST).status().is_ok_and(|status| status.success());
     assert!(has_namespaces, "this needs unshare and ip, and the right to use them");
     let dir = Dir::new("route");
-    let seed = "\"$0\" node --bind 10.9.0.1:7946 --name a --http 127.0.0.1:1025 >/dev/null 2>&1 &";
-    let node = "exec \"$0\" node --bind 0.0.0.0:7947 --name b --join 10.9.0.1:7946";
+    let seed = "\"$0\" node --in-memory --bind 10.9.0.1:7946 --name a --http 127.0.0.1:1025 >/dev/null 2>&1 &";
+    let node = "exec \"$0\" node --in-memory --bind 0.0.0.0:7947 --name b --join 10.9.0.1:7946";
     let script = format!("{HOST}; {seed} {node}");
     let b = Node::spawn(&dir, "b", own_network().arg(script).arg(binary().get_program()));
     assert_eq!(b.gossip.to_string(), "10.8.0.1:7947");

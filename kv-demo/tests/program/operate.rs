@@ -211,7 +211,7 @@ fn members_of_one_key_find_each_other_and_no_stranger_does() {
     for stranger in [&wrong, &plain] {
         stranger.wait_change(ChangeKind::SeedFailed, &a.join());
         assert_eq!(stranger.members().live, 1);
-        assert_eq!(stranger.get("/get?key=color").0, 404);
+        assert_eq!(stranger.get("/get?key=color").0, 503);
     }
     assert_eq!(a.members().members.len(), 2);
     let text = refused(&wrong, &["join", &a.join()]);

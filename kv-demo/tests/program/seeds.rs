@@ -175,7 +175,7 @@ fn a_node_says_how_to_join_it_and_names_the_port_of_a_silent_seed() {
     let node = Node::start(&dir, "a", &["--label", "my lab", "--join", &seed.to_string()]);
     let port = format!("open port {} for UDP and TCP", seed.port());
     let log = wait_for("the port is named", || Some(node.log()).filter(|log| log.contains(&port)));
-    let flags = "--profile local --label 'my lab' --bind 127.0.0.1:0 --http 127.0.0.1:0";
+    let flags = "--dev --profile local --label 'my lab' --bind 127.0.0.1:0 --http 127.0.0.1:0";
     let command = format!("kv-demo node {flags} --join {}\n", node.gossip);
     for words in [&*command, "its gossip is not encrypted", "--bind 0.0.0.0"] {
         assert!(log.contains(words), "{words}: {log}");

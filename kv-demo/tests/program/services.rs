@@ -107,7 +107,7 @@ fn who_has_just_started_never_says_that_there_are_no_services() {
     let node_args = ["node", "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0", "--name", "e"];
     let node = Node::start_with(&dir, "e", &[&node_args[..], &join].concat());
     let (status, why) = node.get("/v1/health/service/web");
-    assert_eq!((status, why.contains("just started")), (503, true), "{why}");
+    assert_eq!((status, why.contains("does not know yet")), (503, true), "{why}");
     assert_eq!(node.get("/v1/agent/services").0, 200, "it knows its own");
 }
 

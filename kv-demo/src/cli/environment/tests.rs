@@ -14,9 +14,11 @@ fn read_words(words: &[&str], variables: &[(&str, &str)]) -> Result<Subcommand, 
     Ok(cli.map_err(|error| error.to_string())?.command)
 }
 
+/// Sets up a node that keeps its store in memory, unless it gets a directory.
 fn setup(line: &str, variables: &[(&str, &str)]) -> Result<kv_node::node::NodeSetup, String> {
     let words: Vec<_> = line.split_whitespace().collect();
-    let Subcommand::Node(args) = read_words(&words, variables)? else { panic!("a node") };
+    let variables = [&[("KV_DEMO_IN_MEMORY", "true")], variables].concat();
+    let Subcommand::Node(args) = read_words(&words, &variables)? else { panic!("a node") };
     args.setup().map_err(|error| error.to_string())
 }
 
@@ -127,8 +129,9 @@ fn each_flag_of_a_server_is_also_a_variable_and_a_key() {
     let common = "--data-dir=DIR --label=blue --encrypt-key-file=DIR/keys --resp=127.0.0.1:2";
     let node = |mode| format!("{common} --mode={mode} --election=votes --expect=3");
     let with_token = format!("{common} --http-token-file=DIR/keys");
+    let without_dir = "--label=blue".to_owned();
     for (name, contexts) in [
-        ("node", vec![node("matching"), node("classic"), with_token.clone()]),
+        ("node", vec![node("matching"), node("classic"), with_token.clone(), without_dir]),
         ("cell", vec![common.to_owned(), with_token]),
     ] {
         let server = all.find_subcommand(name).unwrap();

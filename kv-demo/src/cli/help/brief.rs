@@ -36,7 +36,9 @@ const COMMON_FLAGS: [(&str, &[(&str, &str)]); 3] = [
             ("advertise", "Address, interface or subnet for the others"),
             ("join", "Gossip addresses of members to join"),
             ("encrypt-key-file", "Encrypt gossip with the key in this file"),
-            ("data-dir", "Keep the store on disk, not only in memory"),
+            ("data-dir", "Keep the store on disk, where it survives restarts"),
+            ("in-memory", "Lose the store when all nodes stop"),
+            ("dev", "Start an empty trial, in memory and on 127.0.0.1"),
             ("http", "HTTP API, for commands [default: 127.0.0.1:30500]"),
             ("resp", "Serve Redis clients, such as on 127.0.0.1:6379"),
             ("dns", "Serve DNS for services, such as on 127.0.0.1:8600"),
@@ -75,10 +77,10 @@ const COMMON_FLAGS: [(&str, &[(&str, &str)]); 3] = [
 
 const NODE_EXAMPLE: &str = "\
 Start a cluster of three nodes on one machine, each in a terminal of its own:
-  kv-demo node --bind 127.0.0.1:30001 --http 127.0.0.1:30501
-  kv-demo node --bind 127.0.0.1:30002 \\
+  kv-demo node --dev --bind 127.0.0.1:30001 --http 127.0.0.1:30501
+  kv-demo node --dev --bind 127.0.0.1:30002 \\
     --http 127.0.0.1:30502 --join 127.0.0.1:30001
-  kv-demo node --bind 127.0.0.1:30003 \\
+  kv-demo node --dev --bind 127.0.0.1:30003 \\
     --http 127.0.0.1:30503 --join 127.0.0.1:30001
 
 Use the store from a fourth terminal. A value needs a moment to spread:

@@ -14,7 +14,7 @@ pub(in crate::cli) const FLAG_GROUPS: [(&str, &str); 14] = [
     ),
     ("Failure detection", "probe indirect suspicion membership"),
     ("Gossip encryption", "encrypt verify"),
-    ("Storage", "data-dir fsync tombstone"),
+    ("Storage", "data-dir in-memory dev fsync tombstone"),
     ("Raft and elections", "election expect moved-store peers session"),
     ("HTTP API and access control", "http require-token access audit"),
     ("Redis clients", "resp cache maxmemory"),

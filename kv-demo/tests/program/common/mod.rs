@@ -21,9 +21,12 @@ use tempfile::TempDir;
 /// Maximum wait for a condition. Only a failing test waits this long.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Returns the program, whose nodes keep their stores in memory unless they get a directory.
 pub(crate) fn binary() -> Command {
     restore_interrupts();
-    Command::new(env!("CARGO_BIN_EXE_kv-demo"))
+    let mut program = Command::new(env!("CARGO_BIN_EXE_kv-demo"));
+    program.env("KV_DEMO_IN_MEMORY", "true");
+    program
 }
 
 /// Gives the children of this process the default action for `SIGINT`.
@@ -106,8 +109,11 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Starts a node on free ports, with short gossip intervals.
+    /// Starts a node on free ports, with short gossip intervals. A node without seeds and without a directory is a trial,
+    /// which serves at once.
     pub(crate) fn start(dir: &Dir, name: &str, arguments: &[&str]) -> Self {
+        let is_trial = !arguments.iter().any(|word| ["--join", "--data-dir"].contains(word));
+        let arguments = &[arguments, if is_trial { &["--dev"] } else { &[] }].concat()[..];
         let quick = ["--interval", "50ms", "--preset", "local"];
         let node_args = ["--bind", "127.0.0.1:0", "--http", "127.0.0.1:0", "--name", name];
         Self::start_with(dir, name, &[&["node"], &node_args[..], &quick, arguments].concat())

@@ -21,6 +21,7 @@ pub fn to_toml(plan: &Plan) -> String {
     collect(|out| {
         let Plan { topology, nodes } = plan;
         writeln!(out, "# A {}.", title(*topology, nodes.len()))?;
+        writeln!(out, "[defaults]\nin_memory = true")?;
         nodes.iter().try_for_each(|node| write_toml_table(out, node))
     })
 }
@@ -83,7 +84,7 @@ mod tests {
     use super::super::{Fit, ParsedNetwork, Ports, Topology};
     use super::*;
     use core::net::IpAddr;
-    use kv_config::{Format, parse};
+    use kv_config::{Format, load_with_flags};
 
     #[test]
     fn ini_has_the_originals_shape() {
@@ -117,6 +118,8 @@ mod tests {
         let text = to_toml(&plan);
         assert!(text.starts_with(
             "# A ring: 4 nodes.\n\
+             [defaults]\n\
+             in_memory = true\n\
              \n\
              [nodes.Node1]\n\
              bind = \"[::1]:30000\"\n\
@@ -166,7 +169,11 @@ mod tests {
     }
 
     fn assert_reads_back(node: &NodePlan, text: &str, format: Format) {
-        let read = parse(text, format, &node.name).unwrap();
+        let (folder, is_toml) = (tempfile::tempdir().unwrap(), format == Format::Toml);
+        let path = folder.path().join(if is_toml { "plan.toml" } else { "plan.ini" });
+        std::fs::write(&path, text).unwrap();
+        let (read, flags) = load_with_flags(&path, &node.name, &["in-memory"]).unwrap();
+        assert_eq!(flags.len(), usize::from(is_toml), "only an INI file implies --in-memory");
         assert_eq!(read.name, node.name);
         assert_eq!(read.bind, node.bind);
         assert_eq!(read.advertise, Some(node.advertise));

@@ -82,6 +82,8 @@ pub struct MemberFile {
     /// The addresses, links and gossip settings of a node whose own table has `bind`. [`keys`](Self::keys) then has
     /// only the remaining settings.
     pub node: Option<NodeFile>,
+    /// Whether the file is in the INI format of the original program.
+    pub is_ini: bool,
     /// Keys that stand for flags.
     pub keys: Vec<FileFlag>,
     /// The flags among [`keys`](Self::keys) that come from `[defaults]`, and so may be meant for the other kind.
@@ -139,7 +141,7 @@ fn read(path: &Path, query: &MemberQuery<'_>) -> Result<Option<MemberFile>, Conf
         None => Ok(None),
         Some(name) => {
             let node = from_ini::parse(&text, name)?;
-            Ok(Some(MemberFile { node: Some(node), ..MemberFile::default() }))
+            Ok(Some(MemberFile { node: Some(node), is_ini: true, ..MemberFile::default() }))
         }
     }
 }
