@@ -60,9 +60,10 @@ impl Fleet {
             self.kill(index);
         }
         self.pass(SECOND / 2)?;
-        // An answer may have been on its way. The newcomer then waits for its sources, whatever a bystander says.
         let is_unanswered = self.is_unanswered(newcomer);
-        if self.cluster.plan.has_server && self.run(newcomer).sources.is_empty() {
+        // An answer may have been on its way. The newcomer then waits for its sources, whatever a bystander says.
+        let has_answer = self.snapshot(newcomer).unwrap().store_service.acks().next().is_some();
+        if self.cluster.plan.has_server && !has_answer {
             self.expect_ready(newcomer)?;
             self.reached.insert(Rule::Bystander);
             return self.recover();
