@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A cluster of three that keeps its store in memory is upgraded as docs/how-to/upgrading.md says, under load: each node is
+"""A cluster of three is upgraded as docs/how-to/upgrading.md says, under load: each node is
 restarted by its own command, and the next one when that one's /readyz answers 200. No write that was acknowledged may be
 lost, and no node may say that a key is not there which it had before it restarted.
 
@@ -9,7 +9,10 @@ their own (127.79.0.NODE).
 
 With --from the nodes run a released program until they are restarted.
 
-usage: rolling.py KV-DEMO [--times N] [--from RELEASED-KV-DEMO]
+The nodes keep their stores in memory. With --data-dirs, each node has a data directory instead, and the writes must also
+survive `kill -9` of all nodes after the upgrade.
+
+usage: rolling.py KV-DEMO [--times N] [--data-dirs] [--from RELEASED-KV-DEMO]
 """
 
 import argparse
@@ -30,10 +33,11 @@ RATE = 50
 READY_WITHIN_S = 90
 
 
-def new_node(number, program, joins, folder):
+def new_node(number, program, joins, folder, has_data_dir):
     join = [f"127.79.0.{other + 1}" for other in joins]
     host, ports = f"127.79.0.{number + 1}", (7946, 30500, 6379)
-    return Node(program, folder, f"node{number}", join=join, host=host, ports=ports, serves_redis=False)
+    data_dir = folder / f"node{number}" if has_data_dir else None
+    return Node(program, folder, f"node{number}", join=join, data_dir=data_dir, host=host, ports=ports, serves_redis=False)
 
 
 class Connection:
@@ -74,10 +78,10 @@ class Client(threading.Thread):
                 self.denied.append(old)
 
 
-def upgrade(released, program, is_alike, folder):
+def upgrade(released, program, is_alike, folder, has_data_dirs):
     """One run. Returns how many writes there were."""
     joins = [range(NODES)] * NODES if is_alike else [[], [0], [0]]
-    nodes = [new_node(number, released, joins[number], folder) for number in range(NODES)]
+    nodes = [new_node(number, released, joins[number], folder, has_data_dirs) for number in range(NODES)]
     clients = []
     try:
         for node in nodes:
@@ -102,6 +106,13 @@ def upgrade(released, program, is_alike, folder):
             node.start()
             node.wait_ready(READY_WITHIN_S)
         end(clients)
+        if has_data_dirs:
+            for node in nodes:
+                node.kill()
+            for node in nodes:
+                node.start()
+            for node in nodes:
+                node.wait_ready(READY_WITHIN_S)
         written = old + [key for client in clients for key in client.written]
         # The restarts have broken the connections, and the first key that is asked for would count as lost.
         connections = [Connection(node) for node in nodes]
@@ -110,8 +121,7 @@ def upgrade(released, program, is_alike, folder):
         while (lost := [lacking(connection, written) for connection in connections]) != [[]] * NODES and time.monotonic() < until:
             time.sleep(0.2)
         assert not any(lost), f"of {len(written)} writes the nodes lack {[keys[:5] for keys in lost]}"
-        # The first node has no --join: it answers before the others have found it.
-        denied = [client.denied for client in clients[0 if is_alike else 1 :]]
+        denied = [client.denied for client in clients]
         assert not any(denied), f"nodes that started said that old keys are not there: {[keys[:5] for keys in denied]}"
         return len(written)
     finally:
@@ -137,12 +147,13 @@ def main():
     parser.add_argument("program", type=program)
     parser.add_argument("--times", type=int, default=2)
     parser.add_argument("--from", type=program, dest="released")
+    parser.add_argument("--data-dirs", action="store_true")
     args = parser.parse_args()
     for run in range(args.times):
         with tempfile.TemporaryDirectory() as folder:
             began = time.monotonic()
             try:
-                written = upgrade(args.released or args.program, args.program, run % 2 == 1, Path(folder))
+                written = upgrade(args.released or args.program, args.program, run % 2 == 1, Path(folder), args.data_dirs)
             except AssertionError as error:
                 print_log_tails()
                 sys.exit(f"upgrade {run + 1}: {error}")
