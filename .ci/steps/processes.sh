@@ -6,6 +6,7 @@ step_scenarios() {
     needs_program
     check tests/check_harness.py "$KV"
     check tests/startup.py "$KV"
+    check tests/loading.py "$KV"
     check tests/key_rotation.py "$KV"
     check tests/access.py "$KV"
     check tests/node_backup.py "$KV"
@@ -49,6 +50,7 @@ step_crash() {
 step_cell() {
     needs_program
     check tests/cell.py "$KV" --times 20
+    check tests/cell_founding.py "$KV"
     check tests/redis/agreed.py "$KV" --times 5
 }
 
@@ -198,5 +200,6 @@ step_upgrade() {
     check tests/expiry_upgrade.py "$KV" --from "$RELEASED_KV"
     check tests/encrypted_upgrade.py "$KV" one-cell --from "$RELEASED_KV"
     check tests/rolling.py "$KV" --times "$(rolling_runs)" --from "$RELEASED_KV"
+    check tests/rolling.py "$KV" --data-dirs --from "$RELEASED_KV"
     check tests/deploys.py "$KV" replace --nodes "$(deployed_nodes)" --untimed --from "$RELEASED_KV"
 }
