@@ -111,6 +111,8 @@ struct Peer {
     ///
     /// A member that does not list this node ignores summaries and ack requests, so a silent member gets full statuses.
     is_responsive: bool,
+    /// True if the member has ever replied to a status or a summary, so that the path works in both directions.
+    has_replied: bool,
     /// Random position in the order in which members get this node's status.
     rank: u64,
     ack_requests: AckRequests,
@@ -131,6 +133,7 @@ impl Peer {
         self.ahead_ms = wall_ms.cast_signed().wrapping_sub(now.wall_ms.cast_signed());
         self.has_clock = true;
         self.is_responsive = true;
+        self.has_replied |= is_reply;
         self.status_at = now.steady_ms;
         self.retry_at.take_if(|_| is_reply);
     }

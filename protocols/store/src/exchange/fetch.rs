@@ -65,6 +65,8 @@ pub(super) struct Fetch {
     sent_via: Transport,
     /// True if another member may take over when the first request stalls.
     is_replaceable: bool,
+    /// True if the store was loading when the fetch began.
+    is_initial: bool,
     /// The member that takes over in that case, because it has offered missing writes in the meantime.
     fallback: Option<Box<[u8]>>,
     /// True if the member was leaving when the fetch began.
@@ -203,7 +205,10 @@ impl Replica {
         // A member's reply may be queued behind a long backlog of other messages, which must not hold up the writes of
         // everybody else. We switch only once, because the cause may also be our own link.
         if let Some(fetch) = self.fetch.as_mut().filter(|_| !is_abandoned) {
-            if !fetch.is_replaceable || *fetch.from == *from {
+            // The first batch of a load is full, so it may be slow without any fault. A load leaves only a member that
+            // has never replied, which can probably reach this node without being reachable itself.
+            let has_replied = self.peers.get(&fetch.from).is_some_and(|peer| peer.has_replied);
+            if !fetch.is_replaceable || *fetch.from == *from || fetch.is_initial && has_replied {
                 return false;
             }
             if now.steady_ms < self.fetch_timer.stalls_at() {
@@ -232,7 +237,8 @@ impl Replica {
             floor_when_empty: None,
             second_round: None,
             sent_via: via,
-            is_replaceable: self.fetch.is_none() && !self.is_loading(),
+            is_replaceable: self.fetch.is_none(),
+            is_initial: self.is_loading(),
             fallback: None,
             is_handoff: self.peers[from].role == Some(HandoffRole::Leaving),
             full_at: None,

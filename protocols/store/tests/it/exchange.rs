@@ -149,3 +149,32 @@ fn a_fetch_that_starts_before_the_other_node_knows_the_sender_is_answered_when_t
         assert_eq!(b.store().len(), keys, "answered only while the sender waits: {met_at} ms");
     }
 }
+
+/// Lets the new node `c` meet `a` and `b`, which have the same keys, and begin its load at `a`. Returns whether `c` has
+/// turned to `b` a second later, although no batch has arrived.
+fn turns_to_another_source(is_first_source_reachable: bool) -> bool {
+    let [mut a, mut b] = two();
+    write(&mut a, 1);
+    a.request_statuses(at(1));
+    while carry(1, &mut a, &mut b) + carry(1, &mut b, &mut a) > 0 {}
+    let origin = Origin { name: b"c"[..].into(), generation: EPOCH_MS };
+    let mut c = Replica::new(Store::new(origin, Limits::default(), [7; 16]), [7; 16]);
+    c.expect_members(true);
+    c.set_members(at(2), [&b"a"[..], b"b"]);
+    let greeting = letters(&mut c).into_iter().find(|letter| *letter.to == *b"a").unwrap();
+    a.set_members(at(2), [&b"b"[..], b"c"]);
+    b.set_members(at(2), [&b"a"[..], b"c"]);
+    if is_first_source_reachable {
+        deliver(2, &greeting, &mut a);
+    }
+    carry(2, &mut a, &mut c);
+    carry(2, &mut b, &mut c);
+    letters(&mut c);
+    c.tick(at(1_002));
+    letters(&mut c).iter().any(|letter| *letter.to == *b"b" && letter.message[1] == 3)
+}
+
+#[test]
+fn a_load_leaves_an_unreachable_source_but_not_a_slow_one() {
+    assert_eq!([false, true].map(turns_to_another_source), [true, false]);
+}
