@@ -256,9 +256,9 @@ def snapshot_closes_subscribers(context: Context) -> None:
     with leader.redis() as publisher, paused.redis() as subscriber, paused.redis() as reader:
 
         def outgrow_log() -> None:
-            """Writes more than a leader retains of its log, or has in flight to one follower."""
-            for _ in range(24):
-                publisher.call("SET", "filler", os.urandom(1 << 20))
+            """Writes more bytes than a leader retains of its log, and more than its 256 messages in flight to one follower."""
+            for _ in range(400):
+                publisher.call("SET", "filler", os.urandom(1 << 16))
 
         subscriber.call("SUBSCRIBE", "news")
         publisher.call("PUBLISH", "news", "first")
