@@ -10,6 +10,7 @@
 
 use std::collections::BTreeSet;
 
+use kv_config::names;
 use kv_store::Replica;
 use rumormill::NodeName;
 
@@ -59,8 +60,8 @@ impl Gate {
     /// node. Returns whether the startup or the gate has awaited the node.
     pub(super) fn on_forgotten(&mut self, name: &str, is_awaited: bool) -> bool {
         let Self::Closed(load) = self else { return is_awaited };
-        let is_named = |node: &NodeName| kv_config::names::is_called(node, name);
-        let is_awaited = load.lost_sources.extract_if(.., is_named).count() > 0 || is_awaited;
+        let source = load.lost_sources.iter().find(|node| names::is_called(node, name)).cloned();
+        let is_awaited = source.is_some_and(|node| load.lost_sources.remove(&node)) || is_awaited;
         load.has_forgotten |= is_awaited;
         is_awaited
     }
