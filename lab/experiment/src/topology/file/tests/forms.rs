@@ -139,7 +139,7 @@ fn a_configuration_file_has_the_links_of_its_nodes() {
         "{refused}"
     );
     let broken = refusal(&to_toml(&plan).replace("neighbors = [", "neighbors = "));
-    assert!(broken.starts_with("links.txt: no valid configuration file: line 7"), "{broken}");
+    assert!(broken.starts_with("links.txt: no valid configuration file: line 9"), "{broken}");
 }
 
 #[test]
