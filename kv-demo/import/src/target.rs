@@ -12,6 +12,9 @@ use rumormill_redis::request::COMMAND_LEN_MAX;
 use crate::connection::{Args, Connection, Endpoint, Reply, args};
 use crate::{ImportError, now, unique_name};
 
+/// Number of times that a loading target is asked, and the pause between them. A first node waits 10 s for other nodes.
+const LOAD_CHECKS: u32 = 120;
+const LOAD_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum difference between the expiry times at source and target, in addition to the time that copying
 /// took.
 const EXPIRY_TOLERANCE: Duration = Duration::from_secs(2);
@@ -92,6 +95,14 @@ impl Target {
         // A server that knows the command complains about missing arguments; a node gives another error.
         let known = link.request(args("RESTORE"))?;
         let is_node = !matches!(&known, Reply::Error(fault) if fault.contains("arguments"));
+        // A new node refuses keys until it has loaded its store. If that lasts, the first command reports the refusal.
+        let is_loading = |reply| matches!(reply, Reply::Error(it) if it.starts_with("LOADING"));
+        for _ in 0..LOAD_CHECKS {
+            if !is_loading(link.request(args("DBSIZE"))?) {
+                break;
+            }
+            std::thread::sleep(LOAD_CHECK_INTERVAL);
+        }
         Ok(Self { link, is_node })
     }
 

@@ -15,9 +15,14 @@ fn a_node_names_what_it_does_not_keep_before_the_copy_begins() {
     let source = Process::start(&[]);
     let dir = Dir::new("import");
     let resp_addr = SocketAddr::from(([127, 0, 0, 1], free_ports(1)));
-    let _node = Node::start(&dir, "a", &["--resp", &resp_addr.to_string()]);
-    let (mut old, mut new) =
-        (Client::served(source.addr.parse().unwrap()), Client::served(resp_addr));
+    // This first node serves only after 10 s, for which the import must wait.
+    let data = dir.path().join("data");
+    let _node = Node::start(
+        &dir,
+        "a",
+        &["--resp", &resp_addr.to_string(), "--data-dir", data.to_str().unwrap()],
+    );
+    let (mut old, mut new) = (Client::served(source.addr.parse().unwrap()), Client::new(resp_addr));
     old.say("set color green");
     let import = || {
         let (from, to) = (format!("redis://{}", source.addr), resp_addr.to_string());
