@@ -83,9 +83,7 @@ impl KvArgs {
                 {
                     // The node's refusal and the hint for a missing key would both give other advice.
                     if !matches!(value, Ok(Some(_))) {
-                        return Err(
-                            format!("the key `{key}` cannot be found, because {why}").into()
-                        );
+                        return Err(format!("the key `{key}` cannot be read, because {why}").into());
                     }
                     tell(format!("kv-demo: {why}"));
                 }

@@ -130,3 +130,19 @@ fn of_two_nodes_with_one_name_both_say_so() {
     assert!(status == 200 && why.contains(&clone.join()), "{status} {why}");
     assert!(original.log().contains("conflict"), "{}", original.log());
 }
+
+#[test]
+fn the_directory_of_a_cache_that_has_loaded_serves_an_ordinary_node() {
+    let dir = Dir::new("former-cache");
+    let data = dir.path().join("data");
+    let mut seed = Node::start(&dir, "seed", &[]);
+    let flags = ["--data-dir", data.to_str().unwrap(), "--join", &seed.join()];
+    let mut cache =
+        Node::start(&dir, "a", &[&flags[..], &["--resp", "127.0.0.1:0", "--cache"]].concat());
+    wait_for("the cache is ready", || (cache.get("/readyz").0 == 200).then_some(()));
+    assert_eq!(cache.get("/add?key=k&val=v").0, 200);
+    cache.signal("TERM");
+    cache.wait_end();
+    seed.kill();
+    Node::start(&dir, "a", &flags).wait_value("k", Some("v"));
+}

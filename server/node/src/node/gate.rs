@@ -3,7 +3,8 @@
 //!
 //! Suppose that node B starts with a new disk, and loads the keys of node A. Halfway through, the network fails, and B
 //! declares A dead. B is now alone, like the first node of a new cluster, but B knows that A had more keys. So the gate
-//! stays closed until A returns, another node supplies the keys, or the operator runs `kv-demo forget A` at B.
+//! stays closed until A returns, another node supplies the keys, or the operator runs `kv-demo forget A` at B. If B
+//! restarts meanwhile, it no longer knows what A has reported, so only the return of A or the operator ends the wait.
 //!
 //! The gate opens once and for good, and the disk records that. Afterwards the node is an ordinary replica, whose values
 //! can be old while it is cut off.
@@ -24,20 +25,30 @@ pub(super) enum Gate {
     Closed(FirstLoad),
     /// The store has been complete, in this run or in an earlier run on the same disk.
     Open,
-    /// The store may miss keys by its nature: it is a cache, or the node runs a mode of the thesis.
-    Exempt,
+    /// The store may miss keys by its nature: it is a cache, or the node runs a mode of the thesis. The disk still records
+    /// the end of the first startup, because the node may later restart as an ordinary node.
+    Exempt { was_complete: bool },
 }
 
 /// The state of a node that loads its store for the first time.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct FirstLoad {
     /// The nodes that have gone away before the load was over, and that may have the missing keys.
     lost_sources: BTreeSet<NodeName>,
+    /// Whether the load has begun in an earlier run, so that the reports of the lost sources are unknown.
+    is_resumed: bool,
     /// Whether the operator has declared an awaited node gone for good.
     has_forgotten: bool,
 }
 
 impl Gate {
+    /// Returns a closed gate. `former_nodes` are the nodes that an earlier run has known before it had loaded their keys.
+    pub(super) fn closed(former_nodes: impl Iterator<Item = NodeName>) -> Self {
+        let lost_sources: BTreeSet<_> = former_nodes.take(LOST_SOURCES_MAX).collect();
+        let is_resumed = !lost_sources.is_empty();
+        Self::Closed(FirstLoad { lost_sources, is_resumed, has_forgotten: false })
+    }
+
     pub(super) const fn is_closed(&self) -> bool {
         matches!(self, Self::Closed(_))
     }
@@ -71,7 +82,9 @@ impl Gate {
         let Self::Closed(load) = self else { return };
         // A source that has returned counts like any live node, even if it has lost its keys meanwhile.
         load.lost_sources.retain(|lost| replica.acks().all(|(name, _)| name != lost.as_bytes()));
-        if has_all_reported_writes(replica) {
+        // After a restart, the live nodes' reports may cover less than the lost sources had reported. For example, two
+        // half-loaded nodes would otherwise complete each other.
+        if has_all_reported_writes(replica) && !load.is_resumed {
             load.lost_sources.clear();
         } else if !load.lost_sources.is_empty() && replica.lacks_reported_writes() {
             // The store would otherwise give the missing writes up after its own timeout.
@@ -79,17 +92,24 @@ impl Gate {
         }
     }
 
-    /// Opens a closed gate if the store is complete now, and returns whether this call has opened the gate.
+    /// Opens a closed gate if the store is complete now. Returns whether the store has just become complete.
     pub(super) fn try_open(&mut self, replica: &Replica, startup: StartupProgress) -> bool {
-        let Self::Closed(load) = self else { return false };
-        // A node whose seeds stay dead never ends its startup, so only the operator's word can open its gate.
-        let is_given_up = load.has_forgotten
-            && load.lost_sources.is_empty()
-            && startup != StartupProgress::AwaitsNodes
-            && !replica.is_loading();
-        // A node that stays silent delays the readiness, but must not make the whole store useless.
-        let is_complete =
-            startup == StartupProgress::Over || has_all_reported_writes(replica) || is_given_up;
+        let load = match self {
+            Self::Closed(load) if load.lost_sources.is_empty() => load,
+            Self::Exempt { was_complete } if startup == StartupProgress::Over => {
+                return !core::mem::replace(was_complete, true);
+            }
+            _ => return false,
+        };
+        let is_complete = match startup {
+            StartupProgress::AwaitsNodes => false,
+            // A node that stays silent delays the readiness, but must not make the whole store useless. And a node whose
+            // seeds stay dead never ends its startup, so only the operator's word can open its gate.
+            StartupProgress::Running => {
+                has_all_reported_writes(replica) || load.has_forgotten && !replica.is_loading()
+            }
+            StartupProgress::Over => true,
+        };
         if is_complete {
             *self = Self::Open;
         }
@@ -100,9 +120,9 @@ impl Gate {
 /// The progress of a node's startup, as far as the gate depends on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StartupProgress {
-    /// The node has listed other nodes, none of which has answered.
+    /// The node has listed other nodes, none of which has answered, or has found no keys while a seed may still answer.
     AwaitsNodes,
-    /// The node waits for anything else, such as a seed or a timeout.
+    /// The node waits for anything else, such as a dead seed or a timeout.
     Running,
     /// The node has loaded the keys of all live nodes, or has concluded that it is the first node.
     Over,

@@ -1,5 +1,6 @@
 //! Drills in which a new store cannot get the keys of its cluster, so that its gate must stay closed.
 
+use kv_config::Preset;
 use rumormill_sim::Ratio;
 
 use super::super::checks::{Verdict, require};
@@ -34,6 +35,29 @@ impl Fleet {
         self.recover()
     }
 
+    /// Starts two newcomers that have each other as seeds, while the only node with keys stalls for a moment.
+    pub(super) fn start_twins(&mut self) -> Verdict {
+        self.narrow_plan(&[1], &[Seeds::Addresses], HALF);
+        // With the short timeouts of `Local`, the attempt to join would fail during the stall.
+        (self.cluster.plan.has_server, self.cluster.plan.preset) = (false, Preset::Lan);
+        self.found_with_keys()?;
+        let (twins, lasts) =
+            ([(); 2].map(|()| self.add_machine()), self.chance.below_duration(6 * SECOND));
+        self.begin_fault_for(Fault::Paused(0), lasts);
+        twins.into_iter().for_each(|twin| self.start(twin));
+        for twin in twins {
+            self.expect_within(60 * SECOND, |fleet| {
+                require!(fleet.serves(twin), "machine {twin} does not serve");
+                Ok(())
+            })?;
+        }
+        require!(
+            !self.reached.contains(&Rule::ServesWithoutHolder),
+            "a twin has served without the keys"
+        );
+        self.recover()
+    }
+
     /// Gives the first node, which has no seeds, a new disk while the only other node stalls for a moment.
     pub(super) fn wipe_first_node(&mut self) -> Verdict {
         self.narrow_plan(&[2], &[Seeds::Once], Ratio::ONE);
@@ -50,6 +74,20 @@ impl Fleet {
         self.recover()
     }
 
+    /// Adds a machine with a slow link, and returns its index once machine 0 has answered its node.
+    fn start_slow_newcomer(&mut self) -> Result<usize, String> {
+        let newcomer = self.add_machine();
+        self.start(newcomer);
+        self.slow_down_link(newcomer);
+        self.join_if_needed(newcomer)?;
+        self.expect_within(60 * SECOND, |fleet| {
+            let has_source = fleet.run(newcomer).sources.iter().any(|source| source.machine == 0);
+            require!(has_source, "machine 0 does not answer machine {newcomer}");
+            Ok(())
+        })?;
+        Ok(newcomer)
+    }
+
     /// Takes the only source away from a newcomer that loads over a slow link. The source then returns with its keys,
     /// returns without them, or is replaced by a node of another name.
     pub(super) fn lose_source(&mut self) -> Verdict {
@@ -58,16 +96,12 @@ impl Fleet {
         for _ in 0..3 {
             self.write_large_value(0);
         }
-        let newcomer = self.add_machine();
-        self.start(newcomer);
-        self.slow_down_link(newcomer);
-        self.join_if_needed(newcomer)?;
-        self.expect_within(60 * SECOND, |fleet| {
-            require!(!fleet.run(newcomer).sources.is_empty(), "no node answers the newcomer");
-            Ok(())
-        })?;
+        let (newcomer, is_killed) = (self.start_slow_newcomer()?, self.chance.happens(HALF));
+        // Another half-loaded node must not pass for a source of the remaining keys.
+        if is_killed && self.chance.happens(HALF) {
+            self.start_slow_newcomer()?;
+        }
         self.wait_between(1, 3)?;
-        let is_killed = self.chance.happens(HALF);
         if is_killed {
             self.kill(0);
         } else {

@@ -19,7 +19,7 @@ use super::story::Story;
 /// Number of drills that each seed runs.
 const DRILLS_PER_SEED: usize = 3;
 
-const DRILLS: [Story; 21] = [
+const DRILLS: [Story; 22] = [
     Fleet::silence_newcomer,
     Fleet::leave_beside_faulty_disk,
     Fleet::boot_before_network,
@@ -41,6 +41,7 @@ const DRILLS: [Story; 21] = [
     Fleet::start_without_seed,
     Fleet::wipe_first_node,
     Fleet::lose_source,
+    Fleet::start_twins,
 ];
 
 /// The kinds of seeds through which a node finds even a peer that is not ready.
