@@ -74,7 +74,7 @@ def killed_during_first_load(context: Context) -> None:
     wait_until(lambda: count_keys(newcomer) > 0, "the newcomer has its first keys")
     seed.kill()
     run("tc", "qdisc", "delete", "dev", "lo", "root")
-    # The node holds this request for 4 s, during which the loaded keys reach its disk.
+    # The node holds this request for 3 s, during which the loaded keys reach its disk.
     expect_refusal(newcomer, "GET", "/kv/colour")
     newcomer.kill()
 
