@@ -1,0 +1,17 @@
+"""Whether the members that a test starts need secrets.
+
+Most tests are about something other than access, so importing the harness sets `KV_DEMO_INSECURE` for all child
+processes. Releases before 0.2.0 would reject the flag `--insecure`, but only warn of the variable.
+"""
+
+import os
+
+INSECURE = {"KV_DEMO_INSECURE": "gossip,http,dns,loopback"}
+
+os.environ.update(INSECURE)
+
+
+def use_secure_defaults() -> None:
+    """Makes the program behave as it does for a user, in all processes that this script starts from now on."""
+    for name in INSECURE:
+        os.environ.pop(name, None)
