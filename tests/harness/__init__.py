@@ -23,6 +23,7 @@ from .ports import free_port, free_ports
 from .process import Process, print_log_tails
 from .redis_client import Redis, RedisError
 from .scenarios import Context, main
+from .security import use_secure_defaults
 from .skipping import SKIPPED, require, require_programs, require_root, skip
 
 __all__ = [
@@ -63,6 +64,7 @@ __all__ = [
     "scratch_folder",
     "set_host_names",
     "skip",
+    "use_secure_defaults",
     "virtual_machines",
     "wait_until",
 ]

@@ -46,6 +46,14 @@ class Context:
         """Runs the program to its end. The caller checks the exit code."""
         return run(self.program, *words, check=False, **options)
 
+    def key_flags(self) -> list[Word]:
+        """Returns the flags that give a member the scenario's gossip key. The first call generates the key."""
+        path = self.folder / "keys"
+        if not path.exists():
+            path.touch(0o600)
+            path.write_text(run(self.program, "keygen").stdout)
+        return ["--encrypt-key-file", path]
+
     def defer(self, action: Callable[[], object]) -> None:
         """Runs `action` when the scenario ends, before its processes are killed. The latest action runs first."""
         cleanup.defer(action)

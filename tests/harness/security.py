@@ -6,12 +6,11 @@ processes. Releases before 0.2.0 would reject the flag `--insecure`, but only wa
 
 import os
 
-INSECURE = {"KV_DEMO_INSECURE": "gossip,http,dns,loopback"}
+VARIABLE = "KV_DEMO_INSECURE"
 
-os.environ.update(INSECURE)
+os.environ[VARIABLE] = "gossip,http,dns,loopback"
 
 
 def use_secure_defaults() -> None:
     """Makes the program behave as it does for a user, in all processes that this script starts from now on."""
-    for name in INSECURE:
-        os.environ.pop(name, None)
+    os.environ.pop(VARIABLE, None)
