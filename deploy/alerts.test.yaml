@@ -86,6 +86,79 @@ tests:
           - {labels: '{alertname="KvDemoBroadcastsMissed", instance="e"}', value: 1}
       - {expr: ALERTS, eval_time: 25m}
 
+  - name: a cluster of four that splits in half
+    interval: 1m
+    input_series:
+      - {series: 'rumormill_members{job="nodes", instance="a", state="alive"}', values: "4x9 2x20"}
+      - {series: 'rumormill_members{job="nodes", instance="b", state="alive"}', values: "4x9 2x20"}
+      - {series: 'rumormill_members{job="nodes", instance="c", state="alive"}', values: "4x9 2x20"}
+      - {series: 'rumormill_members{job="nodes", instance="d", state="alive"}', values: "4x9 2x20"}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{alertname="KvDemoClusterSplit"}', value: 1}
+
+  - name: two nodes and two servers that split into a node and a server each
+    interval: 1m
+    input_series:
+      - {series: 'rumormill_members{job="nodes", instance="a", state="alive"}', values: "4x9 2x20"}
+      - {series: 'rumormill_members{job="nodes", instance="b", state="alive"}', values: "4x9 2x20"}
+      - {series: 'rumormill_steady_view_hash{job="nodes", instance="a"}', values: "7x9 3x20"}
+      - {series: 'rumormill_steady_view_hash{job="nodes", instance="b"}', values: "7x9 4x20"}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{alertname="KvDemoClusterSplit"}', value: 1}
+
+  - name: a cluster with members outside the job, which excludes the node b and loses the node c on purpose
+    interval: 1m
+    input_series:
+      - {series: 'rumormill_members{job="nodes", instance="a", state="alive"}', values: "6x9 5x20"}
+      - {series: 'rumormill_members{job="nodes", instance="b", state="alive"}', values: "6x9 5x20"}
+      - {series: 'rumormill_members{job="nodes", instance="c", state="alive"}', values: "6x9 stale"}
+      - {series: 'rumormill_steady_view_hash{job="nodes", instance="a"}', values: "7x9 3x20"}
+      - {series: 'rumormill_steady_view_hash{job="nodes", instance="b"}', values: "7x9 4x20"}
+      - {series: 'rumormill_members_excluded{job="nodes", instance="a"}', values: "0x9 1x20"}
+      - {series: 'rumormill_members_excluded{job="nodes", instance="b"}', values: "0x30"}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[30m])', eval_time: 30m}
+
+  - name: a rollout in which the new pod c of a node and the new pod f of a server never answer
+    interval: 1m
+    input_series:
+      - {series: 'up{job="nodes", instance="a"}', values: "1x30"}
+      - {series: 'up{job="nodes", instance="b"}', values: "1x9 stale"}
+      - {series: 'up{job="nodes", instance="c"}', values: "_x10 0x20"}
+      - {series: 'rumormill_members{job="nodes", instance="a", state="alive"}', values: "2x9 1x20"}
+      - {series: 'rumormill_members{job="nodes", instance="b", state="alive"}', values: "2x9 stale"}
+      - {series: 'up{job="cell", instance="d"}', values: "1x30"}
+      - {series: 'up{job="cell", instance="e"}', values: "1x9 stale"}
+      - {series: 'up{job="cell", instance="f"}', values: "_x10 0x20"}
+      - {series: 'rumormill_cell_has_leader{job="cell", instance="d"}', values: "1x30"}
+      - {series: 'rumormill_cell_has_leader{job="cell", instance="e"}', values: "1x9 stale"}
+      - {series: 'rumormill_cell_voters{job="cell", instance="d"}', values: "3x30"}
+      - {series: 'rumormill_cell_healthy_voters{job="cell", instance="d"}', values: "3x9 2x20"}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{alertname="KvDemoCellServerDown", instance="f"}', value: 1}
+          - {labels: '{alertname="KvDemoNodeDown", instance="c"}', value: 1}
+
+  - name: a rollout in which the new pod c takes a minute to answer, and another to join
+    interval: 1m
+    input_series:
+      - {series: 'up{job="nodes", instance="a"}', values: "1x30"}
+      - {series: 'up{job="nodes", instance="b"}', values: "1x9 stale"}
+      - {series: 'up{job="nodes", instance="c"}', values: "_x10 0 1x20"}
+      - {series: 'rumormill_members{job="nodes", instance="a", state="alive"}', values: "2x9 1 1 2x20"}
+      - {series: 'rumormill_members{job="nodes", instance="b", state="alive"}', values: "2x9 stale"}
+      - {series: 'rumormill_members{job="nodes", instance="c", state="alive"}', values: "_x11 1 2x20"}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[30m])', eval_time: 30m}
+
   - name: a cell whose servers are restarted one right after the other, for three minutes each
     interval: 1m
     input_series:

@@ -1,20 +1,33 @@
 # Alerts for Prometheus. alerts.test.yaml has a cluster for which each of them fires, and one that is well.
 groups:
+  # These rules expect one job for the nodes of each cluster, which scrapes each node once.
   - name: kv-demo
     rules:
       - alert: KvDemoNodeDown
-        expr: up == 0 and on (job, instance) last_over_time(rumormill_members{state="alive"}[1d])
+        # The second term selects the jobs of nodes. It must not match the instance: a new pod has a new address, and
+        # may fail before its first scrape.
+        expr: up == 0 and on (job) last_over_time(rumormill_members{state="alive"}[1d])
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not answer"
 
       - alert: KvDemoClusterSplit
-        expr: max by (job) (rumormill_members{state="alive"}) != min by (job) (rumormill_members{state="alive"})
+        # The first term finds parts of different sizes. Equal parts count the same number, which the second term
+        # compares with the nodes that answer. Members outside the job, such as a cell's servers, can make up for that
+        # difference, so the third term compares the members' names. Those also differ while a member is excluded.
+        expr: |
+          max by (job) (rumormill_members{state="alive"}) != min by (job) (rumormill_members{state="alive"})
+          or min by (job) (rumormill_members{state="alive"}) < count by (job) (rumormill_members{state="alive"})
+          or (
+            max by (job) (rumormill_steady_view_hash) != min by (job) (rumormill_steady_view_hash)
+            and on (job) rumormill_members
+            unless on (job) rumormill_members_excluded > 0
+          )
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: Nodes of {{ $labels.job }} see different numbers of members
+          summary: Nodes of {{ $labels.job }} disagree about who is a member
           description: "`kv-demo members` on each node says who is missing. Is the gossip port open for UDP and TCP?"
 
       - alert: KvDemoNodeSlow
@@ -108,10 +121,11 @@ groups:
   - name: kv-demo-cell
     rules:
       - alert: KvDemoCellServerDown
+        # The first term matches by job, because a new pod has a new address, and may fail before its first scrape.
         # Service discovery may drop dead servers, and `up` vanishes with them. The second term fires once all servers
         # are dropped. Until then the remaining servers report the others, in KvDemoCellServerUnhealthy.
         expr: |
-          (up == 0 and on (job, instance) last_over_time(rumormill_cell_has_leader[1d]))
+          (up == 0 and on (job) last_over_time(rumormill_cell_has_leader[1d]))
           or (group by (job) (last_over_time(rumormill_cell_has_leader[1d])) unless on (job) up)
         for: 5m
         labels: {severity: warning}
