@@ -297,7 +297,7 @@ def check_findings(runs: list[Run], flags: Flags, findings: str) -> None:
         r"Only the writer stayed up for (\d+) of": sum(it["live"] == 1 for it in figures),
     }.items():
         expect(re.findall(pattern, findings) == ([str(true)] if true else []), f"`{pattern}` should count {true}")
-    phase = flags.get("--phase", "start" if flags.get("--preset") in (None, "seed") else "random")
+    phase = flags.get("--phase", "random")
     for words, is_due in {
         "No node died from --kill": "--kill" in flags and not killed,
         "No node died from --churn": "--churn" in flags and not churned,

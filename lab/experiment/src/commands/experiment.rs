@@ -75,14 +75,14 @@ pub struct ExperimentArgs {
     /// Maximum time to wait for the last receipt [default: 20s, with --suite 40s]
     #[arg(long, value_name = "TIME", value_parser = kv_config::millis)]
     horizon: Option<u32>,
-    /// Time between the starts of two nodes; if ticks count from the start, as memberlist's do, this
-    /// determines their phase. Without effect with --phase aligned [default: 20ms]
+    /// Time between the starts of two nodes. The nodes' timers are independent by default; with --phase start,
+    /// this time determines their phase. Without effect with --phase aligned [default: 20ms]
     #[arg(long, value_name = "TIME", value_parser = kv_config::millis)]
     spacing: Option<u32>,
     #[command(flatten)]
     hosts: HostsArgs,
-    /// Minimum time between the first start and the write. Probes count from the start, too: this determines
-    /// whether some fall into the window
+    /// Minimum time between the first start and the write. With --phase start, probes count from the start,
+    /// too, so this time determines whether some fall into the window
     #[arg(long, value_name = "TIME", value_parser = kv_config::pause, default_value = "0")]
     warm_up: u32,
     /// Number of rounds of a bare flood, which shows the minimum time on this machine; 0 turns it off. With
@@ -129,8 +129,8 @@ pub struct ExperimentArgs {
     start: Option<Start>,
     #[command(flatten)]
     load: LoadArgs,
-    /// Measure time and load against size, and say which gossip wins on each topology. This makes --phase
-    /// random the default. Runs already finished in --out are not repeated
+    /// Measure time and load against size, and say which gossip wins on each topology. Runs already finished
+    /// in --out are not repeated
     #[arg(long)]
     suite: Option<Suite>,
     /// Resume the interrupted experiment in --out
@@ -336,8 +336,7 @@ impl ExperimentArgs {
         };
         let out = || if is_suite { PathBuf::from("out/suite") } else { next_free_dir() };
         let (mut overrides, modes) = (self.overrides, self.modes()?);
-        // If ticks counted from each node's start, the order of the starts would decide the ranking on a bus.
-        overrides.phase = overrides.phase.or(is_suite.then_some(Phase::Random));
+        overrides.phase = overrides.phase.or_else(|| self.default_phase());
         let limited = overrides.limited().chain((warm > 0).then_some(settings::WARM));
         settings::check(limited, settings::Source::Flags, &modes, overrides)?;
         let graphs = self.graphs()?;
@@ -376,6 +375,22 @@ impl ExperimentArgs {
             out: self.out.clone().unwrap_or_else(out),
             hosts: self.hosts.plan(),
         })
+    }
+
+    /// Returns the phase that the runs use and record without `--phase`. `None` leaves the phase to the preset.
+    ///
+    /// If ticks counted from each node's start, the order of the starts would decide the ranking on a bus. So the timers
+    /// are independent by default, like those of real machines.
+    fn default_phase(&self) -> Option<Phase> {
+        if self.suite.is_some() {
+            return Some(Phase::Random);
+        }
+        // Earlier releases left the phase to the preset, and the remaining runs must match the finished ones.
+        if self.resume && self.out.as_deref().is_some_and(experiment::has_runs_without_phase) {
+            return None;
+        }
+        // The other presets have independent timers anyway.
+        matches!(self.preset, Preset::Thesis | Preset::Seed).then_some(Phase::Random)
     }
 
     /// Describes the flags that other flags override. The runs do not record such flags, so the checks of the report
@@ -552,6 +567,20 @@ pub(super) mod tests {
         let Overrides { immediate, prune, repair, floor, .. } = options.overrides;
         assert_eq!((immediate, prune), (Some(true), Some(false)));
         assert_eq!((repair, floor), (Some(false), Some(false)));
+    }
+
+    #[test]
+    fn timers_are_independent_unless_the_user_chooses_a_phase() {
+        use rumormill::Stagger;
+        let stagger = |flags: &str| {
+            let options = parse(&format!("kv-demo experiment {flags}")).unwrap().options().unwrap();
+            settings::Settings::new(options.preset, Mode::Classic, options.overrides).config().stagger
+        };
+        for preset in Preset::ALL {
+            assert_eq!(stagger(&format!("--preset {}", preset.name())), Stagger::Random);
+        }
+        assert_eq!(stagger("--suite thesis --quick"), Stagger::Random);
+        assert_eq!(stagger("--phase start"), Stagger::Start);
     }
 
     #[test]
