@@ -174,6 +174,30 @@ fn one_clock_that_jumps_misleads_nobody_else() {
 }
 
 #[test]
+fn statuses_that_have_waited_in_a_queue_show_no_clock_skew() {
+    for restarts in [false, true] {
+        let mut world = World::new(7, 2);
+        world.run(5_000);
+        let now = world.now(1);
+        world.nodes[1].replica.request_statuses(now);
+        let queued = world.nodes[1].replica.poll().unwrap().message;
+        world.nodes[0].is_up = false;
+        world.run(2_000);
+        world.nodes[0].is_up = true;
+        if restarts {
+            world.lose_memory(0);
+            world.meet();
+        }
+        let now = world.now(0);
+        world.nodes[0].replica.receive(now, &queued).unwrap();
+        for _ in 0..300 {
+            assert!(world.nodes[0].replica.clock_skew_ms() < 100, "restarts: {restarts}");
+            world.run(10);
+        }
+    }
+}
+
+#[test]
 fn statuses_in_flight_do_not_make_leaving_nodes_heirs_of_each_other() {
     let mut world = World::new(7, 2);
     world.set(0, "k", "v");
