@@ -6,6 +6,7 @@
 //! | state of the name | limit | with the presets |
 //! |---|---|---|
 //! | a member behind the name has lately gone or been suspected | 2 × `join_retry` | 2 s, for one minute |
+//! | not reached, and looked up only a few times | 2 × `join_retry` | 2 s, for the first 11 s |
 //! | not reached | 5 × `join_retry` | 5 s |
 //! | reached | `join_retry_max` | 30 s |
 
@@ -16,6 +17,12 @@ use std::time::Duration;
 use rumormill::{EventKind, Instant, Node, NodeName, SEEDS_MAX};
 
 use super::host_name::{Addresses, HostName, LookupJob};
+
+/// Number of lookups after which a name that leads to no member is looked up less often.
+///
+/// Members that start together often appear under their name within seconds. A new member waits only about that long
+/// before it considers itself the first, so it must not miss them.
+const EARLY_LOOKUPS: u32 = 7;
 
 /// The names among the seeds of one member.
 ///
@@ -224,6 +231,7 @@ impl SeedName {
         let (first, max) = (node.params().join_retry, node.params().join_retry_max);
         let limit = match self.is_reached() {
             _ if now < self.urgent_until => first.saturating_mul(2),
+            false if self.lookups < EARLY_LOOKUPS => first.saturating_mul(2),
             false => first.saturating_mul(5),
             true => max,
         };

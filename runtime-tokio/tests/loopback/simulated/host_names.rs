@@ -74,6 +74,21 @@ fn members_that_all_return_at_new_addresses_are_found_within_seconds() {
 }
 
 #[test]
+fn a_name_that_lists_only_the_new_member_at_first_is_looked_up_again_soon() {
+    for lag_ms in [3_200, 7_200] {
+        simulate([1], async |sim| {
+            let (ada, bob) = (sim.start("ada").await, sim.start("bob").await);
+            let record = Record::follow(&ada, vec![ada.local_addr()].into());
+            sleep(lag_ms * SECOND / 1_000).await;
+            record.set(Some(vec![ada.local_addr(), bob.local_addr()].into()));
+            let has_met = || ada.members().iter().any(|it| it.name.as_bytes() == b"bob");
+            sim.wait_until(5 * SECOND / 2, has_met).await;
+            Ok(())
+        });
+    }
+}
+
+#[test]
 fn a_suspicion_starts_the_lookups_before_the_member_is_declared_dead() {
     simulate(0..3, async |sim| {
         let [ada, bob, _eve] = start_joined(&sim, ["ada", "bob", "eve"]).await;
