@@ -223,13 +223,14 @@ def check_stored(mode: str, messages: list[Message], results: dict) -> None:
 def check_sentence(mode: str, messages: list[Message], flags: Flags, text: str) -> None:
     found = re.search(
         rf"- {mode} \([^)]*\) reached (?P<whom>nobody|all \d+|all who lived|[\d.]+ % of (?:\d+|those who lived))"
-        rf"(?: in (?P<time>{NUMBER}) ms(?: \(median\))?)?(?: with (?P<until>{NUMBER}) copies until then)?\."
+        rf"(?: in (?P<time>{NUMBER}) ms(?: \(median\))?)?"
+        rf"(?: with (?P<until>{NUMBER}) copies(?: \(median\))? until then)?\."
         rf" In the window of (?P<window>\d+) ms, it sent (?P<copies>{NUMBER}) copies",
         text,
     )
     expect(found, f"no sentence describes {mode}")
     reliability = average(messages, "reliability")
-    time, until = average(messages, "convergence_ms", median), average(messages, "copies_until_convergence")
+    time, until = (average(messages, name, median) for name in ("convergence_ms", "copies_until_convergence"))
     if time is None:
         is_right = found["whom"] == "nobody"
     elif reliability == 1:
