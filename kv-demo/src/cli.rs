@@ -13,6 +13,7 @@ mod follow_paths;
 mod gossip_addr;
 mod help;
 mod import;
+mod incomplete_start;
 mod kv;
 mod leader;
 mod lock;
@@ -49,6 +50,7 @@ pub(crate) use chat::ChatArgs;
 use completion::CompletionArgs;
 use environment::ReadError;
 pub(crate) use import::ImportArgs;
+use incomplete_start::IncompleteStart;
 use kv::KvArgs;
 pub(crate) use leader::LeaderArgs;
 pub(crate) use lock::LockArgs;
@@ -168,10 +170,26 @@ pub(crate) enum Command {
     Lab(kv_lab::commands::LabCommand),
 }
 
+/// Returns the refusal of a member that lacks a directory or a secret, if `error` is one.
+pub(crate) fn incomplete_start<'a>(
+    error: &'a (dyn std::error::Error + 'static),
+) -> Option<&'a IncompleteStart> {
+    match (error.downcast_ref(), error.downcast_ref(), error.downcast_ref()) {
+        (Some(SetupError::Incomplete(refusal)), _, _)
+        | (_, Some(cell::CellFlagsError::Incomplete(refusal)), _)
+        | (_, _, Some(chat::ChatFailure::Incomplete(refusal))) => Some(refusal),
+        _ => None,
+    }
+}
+
 #[derive(Debug, Args)]
 pub(crate) struct DoctorArgs {
     #[command(flatten)]
     pub(crate) node: NodeAddrArgs,
+    /// Only check that the process answers, as the health check of a container does. Needs no token, and prints nothing
+    /// on success
+    #[arg(long)]
+    pub(crate) alive: bool,
     /// Output format
     #[arg(long, default_value = "table")]
     pub(crate) format: MembersFormat,

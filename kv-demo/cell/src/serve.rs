@@ -2,6 +2,7 @@
 
 mod encryption_keys;
 mod membership;
+mod plan;
 mod redis_port;
 mod seeds;
 
@@ -11,22 +12,21 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kv_config::keys::{KeyFile, KeyStore};
-use kv_config::member_role::ROTATES_KEYS;
 use kv_config::resolve::Resolver;
 use kv_config::secret::{Secret, SecretError};
 use kv_config::server_options::{LogFormat, ServerOptions};
-use kv_config::settings::{Settings, with_follow_paths};
+use kv_config::settings::Settings;
 use kv_config::signals;
 use kv_config::{Preset, Seed, greeting};
-use rumormill::{ConfigError, NameError, NodeName};
+use rumormill::{ConfigError, NameError};
 use rumormill_coord::cell::Cell;
 use rumormill_coord::cell::request::Freshness;
 use rumormill_coord::disk::Fsync;
-use rumormill_coord::http::{self, AccessToken, HttpPort, HttpPortError, InvalidToken};
+use rumormill_coord::http::{self, HttpPort, HttpPortError, InvalidToken};
 use rumormill_coord::redis::{RedisPort, RedisPortError};
 use rumormill_coord::serve::{
-    Datacenter, ExtraOptions, HTTP, Handle, Memory, Options, PEER_PORT_OFFSET, Pool, ServeError,
-    Server, Wan, WanOptions,
+    Datacenter, ExtraOptions, Handle, Memory, Options, PEER_PORT_OFFSET, Pool, ServeError, Server,
+    Wan, WanOptions,
 };
 use rumormill_host::access::Access;
 use rumormill_host::log_output::LogOutput;
@@ -38,6 +38,7 @@ use tokio::sync::mpsc;
 
 use self::encryption_keys::EncryptionKeys;
 use self::membership::Membership;
+pub use self::plan::Plan;
 use self::redis_port::BoundRedisPort;
 use self::seeds::{follow_names, forget_start_addresses, initial_seeds};
 
@@ -103,13 +104,6 @@ pub struct WanSetup {
     pub seeds: Vec<Seed>,
 }
 
-const fn redis_fix(error: &RedisPortError) -> &'static str {
-    match error {
-        RedisPortError::Unguarded(_) => "--resp-password-file, --access-file, or 127.0.0.1",
-        RedisPortError::System(_) => "choose another port, or an address of this machine",
-    }
-}
-
 /// Reason why a server stopped or did not start: one line that names the fix.
 #[derive(Debug, Error)]
 pub enum CellError {
@@ -130,8 +124,8 @@ pub enum CellError {
         /// Error of the operating system.
         source: io::Error,
     },
-    /// The HTTP address is reachable from other hosts, but has no token.
-    #[error("{why} ({})", protecting_flag(.0), why = .0)]
+    /// The HTTP port cannot be served.
+    #[error(transparent)]
     Open(#[from] HttpPortError),
     /// The token cannot be read.
     #[error("--http-token-file or KV_DEMO_HTTP_TOKEN: {0}")]
@@ -139,8 +133,8 @@ pub enum CellError {
     /// The token contains characters that cannot be sent in an HTTP header.
     #[error("--http-token-file or KV_DEMO_HTTP_TOKEN: {0}")]
     Unspeakable(#[from] InvalidToken),
-    /// The Redis port is reachable from other hosts without a password, or cannot be bound.
-    #[error("--resp {addr}: {source} ({})", redis_fix(source))]
+    /// The Redis port cannot be bound.
+    #[error("--resp {addr}: {source} (choose another port, or an address of this machine)")]
     Redis {
         /// Requested address.
         addr: SocketAddr,
@@ -166,14 +160,6 @@ pub enum CellError {
         /// Error of the operating system.
         source: io::Error,
     },
-}
-
-/// Flag that protects an open port.
-const fn protecting_flag(error: &HttpPortError) -> &'static str {
-    match error {
-        HttpPortError::UnguardedWan(_) => "--encrypt-key-file",
-        _ => "--http-token-file or --access-file",
-    }
 }
 
 /// Runs a server until a signal stops it.
@@ -229,6 +215,20 @@ pub fn run_with(setup: &CellSetup, extra: &ExtraSettings) -> Result<(), CellErro
     runtime.map_err(system)?.block_on(serve(&setup, extra, key_store))
 }
 
+/// Validates the settings as far as that is possible without the server's ports and directory. The result keeps the
+/// certificates loaded, so that the caller can report their expiry.
+///
+/// # Errors
+///
+/// The [`CellError`] that [`run_with`] would return.
+pub fn check(setup: &CellSetup, extra: &ExtraSettings) -> Result<Plan, CellError> {
+    let plan = Plan::new(setup, extra)?;
+    for node in plan.wan_node.iter().chain([&plan.node]) {
+        kv_config::advertised::check(node.bind, node.advertise).map_err(ServeError::from)?;
+    }
+    Ok(plan)
+}
+
 /// Opens the store of the server's keys, and gives `setup` the keys that the server had when it stopped.
 fn open_keys(setup: &mut CellSetup, extra: &ExtraSettings) -> Result<Option<KeyStore>, CellError> {
     let Some(file) = extra.key_file.clone() else { return Ok(None) };
@@ -257,21 +257,19 @@ async fn serve(
     for hint in &setup.hints {
         tracing::warn!("{hint}");
     }
-    let token = setup.http_token.text()?.map(|text| AccessToken::new(&text)).transpose()?;
+    let Plan { token, password, redis_tls, node, wan_node } = Plan::new(setup, extra)?;
     let (addr, bind_error) = (setup.http, |source| CellError::Bind { addr: setup.http, source });
     let listener = TcpListener::bind(addr).await.map_err(bind_error)?;
     rumormill_host::socket::set_server_options(&listener);
-    let redis = setup
-        .resp
-        .map(|addr| BoundRedisPort::new(addr, extra.resp_sentinel, setup, &extra.access))
-        .transpose()?;
-    let rotates_keys = key_store.as_ref().map(|_| (ROTATES_KEYS.to_owned(), "1".to_owned()));
-    let tags = redis.as_ref().map(BoundRedisPort::tag).into_iter().chain(rotates_keys).collect();
+    let redis =
+        setup.resp.map(|addr| BoundRedisPort::new(addr, extra, password, redis_tls)).transpose()?;
     let http = listener.local_addr().map_err(bind_error)?;
-    let mut server = start_server(setup, extra, http, tags).await?;
+    let tags = plan::tags(setup, extra, http, redis.as_ref().map(BoundRedisPort::addr));
+    let plain_http = extra.http_tls.is_none().then_some(http);
+    let mut server = start_server(setup, node, plain_http, tags).await?;
     let membership = Membership::start(server.cluster(), setup);
-    let wan = match &setup.wan {
-        Some(wan) => Some(join_wan(setup, wan, &server).await?),
+    let wan = match setup.wan.as_ref().zip(wan_node) {
+        Some((wan, node)) => Some(join_wan(setup, wan, node, &server).await?),
         None => None,
     };
     let pool = wan.as_ref().map(|wan| wan.pool().clone());
@@ -323,26 +321,13 @@ fn reload(access: &Access) {
     access.reload();
 }
 
-/// Starts the server, which announces the address of its HTTP API and `own_tags` beside the operator's tags.
+/// Starts the server, which announces `tags`, and the address of its HTTP API unless that port needs TLS.
 async fn start_server(
     setup: &CellSetup,
-    settings: &ExtraSettings,
-    http: SocketAddr,
-    own_tags: Vec<(String, String)>,
+    node: NodeOptions,
+    http: Option<SocketAddr>,
+    tags: Vec<(String, String)>,
 ) -> Result<Server, CellError> {
-    // With TLS, the tag is a URL. Nodes and clients of earlier versions cannot parse it and skip this server, so they
-    // send it no token in clear.
-    let https = settings.http_tls.as_ref().map(|_| (HTTP.to_owned(), format!("https://{http}")));
-    let config = setup.settings.guest_config(settings.server.forwards_foreign());
-    let params = setup.settings.server_params(settings.server.tune(config))?;
-    let node = NodeOptions {
-        name: setup.name.as_deref().map(NodeName::new).transpose()?,
-        bind: setup.bind,
-        advertise: setup.advertise,
-        params: with_follow_paths(params, settings.server.follow_paths)?,
-        incarnation: None,
-    };
-    let tags = setup.settings.tags.iter().map(|tag| (tag.key.clone(), tag.value.clone()));
     let seeds = initial_seeds(setup).await;
     let resolver = setup.resolver.clone().of_node(setup.bind);
     let is_first_seed = seeds.first().is_some_and(|&seed| resolver.is_own(seed));
@@ -353,8 +338,8 @@ async fn start_server(
         fsync: setup.fsync,
         expect: setup.expect,
         peers: peer_addr(setup),
-        http: https.is_none().then_some(http),
-        tags: tags.chain(own_tags).chain(https).collect(),
+        http,
+        tags,
     };
     let mut extra = ExtraOptions::default();
     extra.memory = setup.memory;
@@ -398,21 +383,13 @@ fn announce_start(
     }
 }
 
-/// Joins the pool of all datacentres, with the same gossip settings but the timing of the profile `wan`.
-///
-/// The pool carries no broadcasts, so `--follow-paths` does not apply to it.
-async fn join_wan(setup: &CellSetup, wan: &WanSetup, server: &Server) -> Result<Wan, CellError> {
-    let mut settings = Settings { preset: Preset::Wan, ..setup.settings.clone() };
-    // The label differs, so that a seed of a single datacentre given by mistake does not merge the clusters.
-    settings.wire.label.extend(b"/wan");
-    (settings.wire.label_incoming, settings.wire.label_outgoing) = (true, true);
-    let node = NodeOptions {
-        name: None,
-        bind: wan.bind,
-        advertise: wan.advertise,
-        params: settings.params()?,
-        incarnation: None,
-    };
+/// Joins the pool of all datacentres.
+async fn join_wan(
+    setup: &CellSetup,
+    wan: &WanSetup,
+    node: NodeOptions,
+    server: &Server,
+) -> Result<Wan, CellError> {
     let seeds = wan.seeds.iter().filter_map(Seed::socket_addr).collect();
     let options = WanOptions { node, seeds, peers: wan.peers };
     let wan_server = Wan::start(server, setup.datacenter.clone(), options).await?;

@@ -86,6 +86,8 @@ pub fn run_with_params(setup: &ChatSetup, params: rumormill::Params) -> Result<(
         advertise: None,
         params,
         incarnation: None,
+        // The program has judged its settings already, and its refusals name flags instead of methods.
+        insecure: true,
     })?;
     let tags = Tags { group: setup.group.clone(), order: setup.order };
     runtime.call(node, |node, now| tags.announce(node, now, None))?;

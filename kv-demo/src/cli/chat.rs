@@ -10,6 +10,7 @@ use clap::builder::{
 };
 use kv_chat::rough::Roughness;
 use kv_chat::{ChatError, ChatSetup};
+use kv_config::exposure::{self, Credential, Exposure, Insecure, InsecureParser, Port, PortKind};
 use kv_config::greeting::quoted;
 use kv_config::settings::{Settings, with_follow_paths};
 use kv_config::terminal::tell;
@@ -22,6 +23,7 @@ use rumormill_group::multicast::total::Way;
 use rumormill_sim::Ratio;
 
 use super::gossip_addr::{AddrLookup, GossipAddr, GossipAddrError};
+use super::incomplete_start::{IncompleteStart, Role, StartSettings};
 use super::values::{self, Listed, unlisted};
 
 #[derive(Debug, Args)]
@@ -71,6 +73,10 @@ pub(crate) struct ChatArgs {
     /// Encrypt all messages with the keys in this file, as `kv-demo node` does
     #[arg(long, value_name = "FILE")]
     encrypt_key_file: Option<PathBuf>,
+    /// With the word gossip: listen beyond loopback without a key, so that anybody who reaches the port can read and
+    /// write. The variable KV_DEMO_INSECURE has the same effect
+    #[arg(long, value_name = "WORD,...", value_delimiter = ',', value_parser = InsecureParser, hide_possible_values = true)]
+    insecure: Vec<Insecure>,
     /// Whether broadcasts of other memberlist programs are forwarded, as by `kv-demo node` [default: on]
     #[arg(long, value_name = "on|off", hide_possible_values = true, value_parser = kv_config::switch())]
     forward_foreign: Option<bool>,
@@ -128,6 +134,8 @@ pub(crate) enum ChatFailure {
     Wire(#[from] WireError),
     #[error(transparent)]
     Chat(#[from] ChatError),
+    #[error(transparent)]
+    Incomplete(#[from] IncompleteStart),
 }
 
 impl ChatArgs {
@@ -151,13 +159,15 @@ impl ChatArgs {
         let seeds = unlisted(&self.join);
         let usual_bind = default_bind(&seeds);
         let lookup = AddrLookup { waits: false, prefers_v6: usual_bind.is_ipv6() };
+        let bind = lookup.resolve("--bind", self.bind.as_ref())?.unwrap_or(usual_bind);
+        self.check_start(bind, &seeds)?;
         let setup = ChatSetup {
             group: self.group.clone(),
             order: self.order,
             expect: expect.into(),
             name: self.name.clone(),
-            bind: lookup.resolve("--bind", self.bind.as_ref())?.unwrap_or(usual_bind),
-            invitation: Some(self.invitation()),
+            bind,
+            invitation: Some(self.invitation(bind)),
             seeds,
             settings: Settings {
                 wire,
@@ -171,20 +181,33 @@ impl ChatArgs {
         Ok(kv_chat::run::run_with_params(&setup, params)?)
     }
 
+    /// Refuses a chat that strangers could join.
+    fn check_start(&self, bind: SocketAddr, seeds: &[Seed]) -> Result<(), IncompleteStart> {
+        let exposure = Exposure {
+            ports: vec![Port { flag: "--bind", kind: PortKind::Members, addr: bind }],
+            credentials: self.encrypt_key_file.iter().map(|_| Credential::Key).collect(),
+            waived: exposure::waived(&self.insecure),
+        };
+        let (role, seeds) = (Role::Chat, seeds.to_vec());
+        StartSettings { role, exposure, seeds, lacks_storage: false, allows_trial: false }.check()
+    }
+
     fn params(&self, settings: &Settings) -> Result<Params, ConfigError> {
         let config = settings.guest_config(self.forward_foreign.unwrap_or(true));
         with_follow_paths(settings.params_with(config)?, self.follow_paths)
     }
 
     /// Command for other members to join the group, without the address.
-    fn invitation(&self) -> String {
+    fn invitation(&self, bind: SocketAddr) -> String {
         let key_file = self.encrypt_key_file.as_ref().and_then(|path| path.file_name());
+        let is_open = key_file.is_none() && !bind.ip().to_canonical().is_loopback();
         let flags = [
             Some(("group", self.group.clone())),
             Some(("order", self.order.name().to_owned())),
             self.expect.map(|expect| ("expect", expect.to_string())),
             self.label.clone().map(|label| ("label", label)),
             key_file.map(|name| ("encrypt-key-file", name.to_string_lossy().into_owned())),
+            is_open.then(|| ("insecure", Insecure::Gossip.to_string())),
         ];
         let flags = flags.into_iter().flatten();
         let flags = flags.map(|(flag, value)| format!(" --{flag} {}", quoted(&value)));
@@ -220,7 +243,7 @@ mod tests {
         for (flags, is_on) in [("", false), ("--follow-paths", true)] {
             let Command::Chat(args) = read(flags).unwrap().command else { panic!("a chat") };
             assert_eq!(args.params(&settings).unwrap().extra().follow_paths, is_on);
-            assert_eq!(args.invitation().ends_with(" --follow-paths"), is_on);
+            assert_eq!(args.invitation(default_bind(&[])).ends_with(" --follow-paths"), is_on);
         }
         assert!(read("--follow-paths --cell 127.0.0.1").is_err(), "a cell's chat uses no gossip");
     }

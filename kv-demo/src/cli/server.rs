@@ -6,10 +6,12 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
 use clap::Args;
+use kv_config::exposure::{Credential, Exposure, Insecure, Port, PortKind};
 use kv_config::secret::{Secret, in_environment};
 use kv_config::server_options::ServerOptions;
 use kv_config::tag::Tag;
 use kv_config::terminal::escape_json;
+use kv_config::wire::WireSettings;
 use kv_config::{FileFlag, HTTP_TOKEN, MemberFile, NodeOptions, RESP_PASSWORD, Seed};
 use kv_node::resp::{Memory, Policy, TlsFiles};
 
@@ -51,9 +53,8 @@ pub(super) struct ServerArgs {
     pub(super) own: NodeOptions,
     #[command(flatten)]
     pub(super) options: ServerOptions,
-    /// File whose first line is the bearer token of the HTTP API. A cell's server requires the token from all clients.
-    /// A node requires the token from other hosts and from proxies, and then lets them operate the node. The variable
-    /// KV_DEMO_HTTP_TOKEN may hold the token instead
+    /// File whose first line is the bearer token of the HTTP API. Every client then needs the token, also on this
+    /// machine, and may operate the member with it. The variable KV_DEMO_HTTP_TOKEN may hold the token instead
     #[arg(long, value_name = "FILE")]
     http_token_file: Option<PathBuf>,
     #[command(flatten)]
@@ -130,6 +131,49 @@ impl ServerArgs {
         secret(self.http_token_file.as_ref(), HTTP_TOKEN)
     }
 
+    /// Returns whether a node asks the clients on its own machine for its token.
+    pub(super) fn requires_local_token(&self) -> bool {
+        let is_waived = self.options.insecure.contains(&Insecure::Loopback);
+        self.options.require_token || self.http_token() != Secret::None && !is_waived
+    }
+
+    /// Describes who can reach a member. Each port has its flag, its kind, and its address unless the port is off.
+    pub(super) fn exposure(
+        &self,
+        ports: &[(&'static str, PortKind, Option<SocketAddr>)],
+        wire: &WireSettings,
+        redis: &RedisArgs,
+    ) -> Exposure {
+        let credentials = [
+            (!wire.keyring.is_empty()).then_some(Credential::Key),
+            (self.http_token() != Secret::None).then_some(Credential::Token),
+            (redis.resp.is_some() && redis.password() != Secret::None)
+                .then_some(Credential::Password),
+            self.access.access_file.is_some().then_some(Credential::AccessFile),
+        ];
+        let credentials = credentials.into_iter().flatten().collect();
+        let ports =
+            ports.iter().filter_map(|&(flag, kind, addr)| Some(Port { flag, kind, addr: addr? }));
+        Exposure { ports: ports.collect(), credentials, waived: self.options.insecure.clone() }
+    }
+
+    /// Checks that the files of the token and the password can be read. The refusal of an incomplete start repeats the command
+    /// line, and the name of a missing file may be the secret itself.
+    pub(super) fn check_secret_files(&self, redis: &RedisArgs) -> Result<(), SecretFileError> {
+        let files = [
+            ("--http-token-file", &self.http_token_file),
+            ("--resp-password-file", &redis.resp_password_file),
+        ];
+        for (flag, path) in files {
+            if let Err(error) =
+                path.iter().try_for_each(|path| Secret::File(path.clone()).text().map(drop))
+            {
+                return Err(SecretFileError { flag, error });
+            }
+        }
+        Ok(())
+    }
+
     /// Refuses `--require-token` without a token, because no client could then be admitted.
     pub(super) fn check_token(&self) -> Result<(), MissingToken> {
         let has_token =
@@ -144,6 +188,13 @@ impl ServerArgs {
     "--require-token needs a token: name its file with --http-token-file or --access-file, or set KV_DEMO_HTTP_TOKEN"
 )]
 pub(crate) struct MissingToken;
+
+#[derive(Debug, thiserror::Error)]
+#[error("{flag}: {error}")]
+pub(crate) struct SecretFileError {
+    flag: &'static str,
+    error: kv_config::secret::SecretError,
+}
 
 #[derive(Debug, Args)]
 pub(super) struct RedisArgs {

@@ -144,3 +144,19 @@ fn a_rejected_access_file_is_reported_until_it_is_corrected() {
         });
     }
 }
+
+#[test]
+fn the_liveness_check_needs_no_token() {
+    let dir = Dir::new("alive");
+    let token = dir.file("token", "s3cret");
+    let flags = ["--require-token", "--http-token-file", token.to_str().unwrap()];
+    let node = Node::start(&dir, "a", &flags);
+    let http = node.http.to_string();
+    let succeeds = |words: &[&str]| {
+        binary().args(words).args(["--http", &http]).output().unwrap().status.success()
+    };
+    assert!(!succeeds(&["members"]));
+    assert!(succeeds(&["doctor", "--alive"]));
+    drop(node);
+    assert!(!succeeds(&["doctor", "--alive"]));
+}

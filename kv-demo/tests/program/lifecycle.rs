@@ -78,9 +78,9 @@ fn a_node_refuses_to_start_until_it_knows_where_its_data_lives() {
         node
     };
     let refusal = misuse(&mut node());
-    let choices: Vec<_> =
-        refusal.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next()).collect();
-    assert_eq!(choices, ["--data-dir", "--in-memory", "--dev"], "{refusal}");
+    for choice in ["--data-dir", "--in-memory", "--dev"] {
+        assert!(refusal.contains(choice), "{refusal}");
+    }
     let both = misuse(node().arg("--dev").env("KV_DEMO_DATA_DIR", "data"));
     assert!(both.contains("KV_DEMO_DATA_DIR"), "{both}");
 }

@@ -8,6 +8,7 @@ mod bad_input;
 mod cells;
 mod chat;
 mod client_commands;
+mod closed;
 mod commands;
 mod common;
 mod comparisons;

@@ -23,8 +23,10 @@ pub fn lines(addr: SocketAddr, wire: &WireSettings, command: &str) -> Vec<String
         format!("others join with: {command} --join {addr}"),
     ];
     if addr.ip().to_canonical().is_loopback() {
-        let line = "other machines cannot reach this loopback address: to let them join, start again with --bind 0.0.0.0";
-        lines.push(line.to_owned());
+        let key = if has_key { "" } else { " and --encrypt-key-file" };
+        lines.push(format!(
+            "other machines cannot reach this loopback address: to let them join, start again with --bind 0.0.0.0{key}"
+        ));
     } else if has_key {
         lines.push("copy the key file to the other machine first".to_owned());
     }

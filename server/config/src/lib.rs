@@ -6,6 +6,8 @@
 //! |---|---|
 //! | [`settings`], [`wire`] | a node's parameters, built from a preset, a mode and overrides |
 //! | [`server_options`] | flags that nodes and cells share |
+//! | [`exposure`] | the rules by which a member refuses to start with an open port |
+//! | [`advertised`] | validation of an advertised address, for `--check` |
 //! | [`flag_values`] | parsers for lists, modes and election algorithms |
 //! | [`answers`] | response bodies of a node's HTTP API |
 //! | [`membership`] | the member list, its changes and round trips, as nodes and cells report them |
@@ -23,9 +25,11 @@
 //! | [`output_file`] | atomic replacement of backups, reports and key files |
 //! | [`text_file`] | text files in any encoding and with any line ends |
 
+pub mod advertised;
 pub mod answers;
 pub mod diagnosis;
 pub mod exit;
+pub mod exposure;
 pub mod flag_values;
 pub mod fnv;
 pub mod greeting;

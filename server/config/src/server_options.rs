@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum, value_parser};
 use rumormill::Config;
 
+use crate::exposure::{Insecure, InsecureParser};
 use crate::{millis, switch};
 
 /// Settings of any server. A field is a flag, a variable and a key of the file at once; nodes and cells find it in their
@@ -31,8 +32,13 @@ pub struct ServerOptions {
     /// member without it passes nothing on along the paths
     #[arg(long)]
     pub follow_paths: bool,
-    /// Require the HTTP token from clients on this machine, too. Set this flag if a proxy or a service mesh connects
-    /// over loopback on behalf of other hosts. A cell's server that has a token always requires the token
+    /// Start although strangers could get in, separated by commas. Without this flag, a port beyond loopback needs its
+    /// secret, and a member with a token, a password or an access file needs the secrets of all its ports. No word opens
+    /// the Redis port, a server's HTTP port or the port for other datacentres to other hosts
+    #[arg(long, value_name = "WORD,...", value_delimiter = ',', value_parser = InsecureParser)]
+    pub insecure: Vec<Insecure>,
+    /// Require the HTTP token from clients on this machine even with --insecure loopback. Without that word, every client
+    /// needs the token anyway
     #[arg(long)]
     pub require_token: bool,
     /// Time to wait for the answer to a probe before other members are asked to probe. It must be shorter than the

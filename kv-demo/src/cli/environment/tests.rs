@@ -17,7 +17,7 @@ fn read_words(words: &[&str], variables: &[(&str, &str)]) -> Result<Subcommand, 
 /// Sets up a node that keeps its store in memory, unless it gets a directory.
 fn setup(line: &str, variables: &[(&str, &str)]) -> Result<kv_node::node::NodeSetup, String> {
     let words: Vec<_> = line.split_whitespace().collect();
-    let variables = [&[("KV_DEMO_IN_MEMORY", "true")], variables].concat();
+    let variables = [&[("KV_DEMO_IN_MEMORY", "true"), ("KV_DEMO_INSECURE", "gossip,http,loopback")], variables].concat();
     let Subcommand::Node(args) = read_words(&words, &variables)? else { panic!("a node") };
     args.setup().map_err(|error| error.to_string())
 }

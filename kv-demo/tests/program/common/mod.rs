@@ -22,10 +22,12 @@ use tempfile::TempDir;
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the program, whose nodes keep their stores in memory unless they get a directory.
+///
+/// Its members also start without secrets. The tests of those defaults remove the variables again.
 pub(crate) fn binary() -> Command {
     restore_interrupts();
     let mut program = Command::new(env!("CARGO_BIN_EXE_kv-demo"));
-    program.env("KV_DEMO_IN_MEMORY", "true");
+    program.env("KV_DEMO_IN_MEMORY", "true").env("KV_DEMO_INSECURE", "gossip,http,dns,loopback");
     program
 }
 

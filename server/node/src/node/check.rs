@@ -11,10 +11,8 @@ use kv_config::tag::Tag;
 use kv_config::terminal::{escape, escape_json};
 use kv_config::wire::WireOptions;
 use rumormill::{BootEpoch, Identity, Incarnation, Instant, NodeName, Params};
-use rumormill_mio::{NodeOptions, Runtime, StartError};
 use serde::Serialize;
 
-use super::app_slot::AppSlot;
 use super::seeds::check_lan;
 use super::setup::{NodeError, NodeSetup, Storage};
 use crate::resp::RespConfig;
@@ -60,9 +58,9 @@ struct Node {
 pub fn check(setup: &NodeSetup) -> Result<String, NodeError> {
     let params = setup.params(&ServerOptions::default())?;
     setup.name.as_deref().map(NodeName::new).transpose()?;
-    check_tags(setup, params.clone())?;
+    check_tags(setup, params)?;
     check_lan(setup)?;
-    check_advertised(setup, params)?;
+    kv_config::advertised::check(setup.bind, setup.advertise)?;
     let name = setup.name.as_deref().unwrap_or(PLACEHOLDER_NAME);
     let file =
         ConfigFile { defaults: defaults(setup), nodes: BTreeMap::from([(name, node(setup))]) };
@@ -118,26 +116,6 @@ pub(super) fn check_tags(setup: &NodeSetup, params: Params) -> Result<(), NodeEr
     };
     let mut node = rumormill::Node::new(Instant::ZERO, identity, params, [0; 32]);
     Ok(setup.set_tags(&mut node, Instant::ZERO)?)
-}
-
-/// Validates the advertised address. Only the runtime can do that, when a node is added, so this adds a throwaway node
-/// on a loopback port.
-fn check_advertised(setup: &NodeSetup, params: Params) -> Result<(), StartError> {
-    let Some(mut addr) = setup.advertise else { return Ok(()) };
-    if addr.port() == 0 {
-        addr.set_port(setup.bind.port());
-    }
-    let (mut runtime, _handle) = Runtime::new(AppSlot::default())?;
-    let bind = (Ipv4Addr::LOCALHOST, 0).into();
-    let options =
-        NodeOptions { name: None, bind, advertise: Some(addr), params, incarnation: None };
-    match runtime.add(options) {
-        Err(error @ (StartError::LinkLocal { .. } | StartError::BadAdvertiseAddress { .. })) => {
-            Err(error)
-        }
-        // Other errors concern the throwaway node, not the address.
-        _ => Ok(()),
-    }
 }
 
 fn defaults(setup: &NodeSetup) -> Defaults {

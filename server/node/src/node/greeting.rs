@@ -3,6 +3,7 @@
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
 
+use kv_config::exposure::Insecure;
 use kv_config::greeting::{self, quoted};
 use kv_config::program::rename;
 use kv_config::server_options::{LogFormat, ServerOptions};
@@ -51,6 +52,7 @@ fn invitation(setup: &NodeSetup, storage: &Storage, addr: SocketAddr) -> String 
         ("mode", (*mode != default_mode(*preset, Overrides::default())).then(|| mode.to_string())),
         ("label", (!wire.label.is_empty()).then(|| String::from_utf8_lossy(&wire.label).into())),
         ("encrypt-key-file", key_file.map(|name| name.to_string_lossy().into())),
+        ("insecure", (key_file.is_none() && !is_local).then(|| Insecure::Gossip.to_string())),
         ("bind", free_port.clone()),
         ("http", free_port),
     ];
