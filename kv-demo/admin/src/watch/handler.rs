@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use kv_config::signals;
-use kv_config::tag::{Tags, format_tags};
+use kv_config::tag::Tags;
 use kv_config::terminal::tell;
 use rumormill_mio::Clock;
 
@@ -190,17 +190,42 @@ fn variable(key: &str) -> String {
 
 /// Formats a line for each member: name, IP address, role and all tags, separated by tabs.
 fn lines(alike: &[MemberEvent]) -> String {
-    // Tabs and line ends are escaped, so that a member cannot forge fields or lines.
-    let clean = |text: &str| text.replace('\t', r"\t").replace('\n', r"\n");
     let line = |happened: &MemberEvent| {
         let addr = happened.info.addr.map(|addr| addr.ip().to_string()).unwrap_or_default();
         let tags = &happened.info.tags;
-        let role = tags.get("role").map_or("", String::as_str);
-        let (member, role, tags) =
-            (clean(&happened.member), clean(role), clean(&format_tags(tags)));
+        let member = escape(&happened.member, &[]);
+        let role = escape(tags.get("role").map_or("", String::as_str), &[]);
+        let pair = |(key, value): (&String, &String)| {
+            format!("{}={}", escape(key, &[',', '=']), escape(value, &[',']))
+        };
+        let tags = tags.iter().map(pair).collect::<Vec<_>>().join(",");
         format!("{member}\t{addr}\t{role}\t{tags}\n")
     };
     alike.iter().map(line).collect()
+}
+
+/// Escapes the `separators` and all characters that may end a line or a field, so that a member cannot forge either.
+///
+/// Languages disagree about line ends. Python's `splitlines`, for example, also splits at a form feed and at U+2028.
+/// Tabs and line feeds are escaped as in Serf, and the shell's `printf %b` decodes all escapes.
+fn escape(text: &str, separators: &[char]) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    let mut letters = text.chars().peekable();
+    while let Some(letter) = letters.next() {
+        let is_break = letter.is_control() || matches!(letter, '\u{2028}' | '\u{2029}');
+        // Without `-r`, the shell's `read` takes a final backslash to mean that the field or the line continues.
+        let hides_break = letter == '\\' && letters.peek().is_none();
+        if !(is_break || hides_break || separators.contains(&letter)) {
+            escaped.push(letter);
+            continue;
+        }
+        escaped += &match letter {
+            '\t' | '\n' | '\r' => letter.escape_default().to_string(),
+            _ if letter.is_ascii() => format!(r"\x{:02x}", u32::from(letter)),
+            _ => format!(r"\u{:04x}", u32::from(letter)),
+        };
+    }
+    escaped
 }
 
 #[cfg(test)]
@@ -227,6 +252,33 @@ mod tests {
         assert_eq!(
             lines(&alike),
             "a\t10.0.0.1\tweb\tport=80,role=web\nb\\nc\t::1\tx\\ty\\n\trole=x\\ty\\n\nd\t\t\t\n"
+        );
+    }
+
+    #[test]
+    fn every_kind_of_break_is_escaped_in_every_field() {
+        let line = |member: &str, of: &[(&str, &str)]| {
+            let info = MemberInfo { addr: None, tags: tags(of) };
+            lines(&[MemberEvent { event: "member-join", member: member.to_owned(), info }])
+        };
+        for (raw, escaped) in [
+            ("\r", r"\r"),
+            ("\0\x0b\x0c\x1c\x1d\x1e\x1f", r"\x00\x0b\x0c\x1c\x1d\x1e\x1f"),
+            ("\u{85}\u{2028}\u{2029}", r"\u0085\u2028\u2029"),
+            (r"C:\größe 1\", r"C:\größe 1\x5c"),
+        ] {
+            assert_eq!(
+                line(raw, &[(raw, raw), ("role", raw)])
+                    .split(['\t', ',', '=', '\n'])
+                    .filter(|field| *field == escaped)
+                    .count(),
+                5,
+                "{raw:?}"
+            );
+        }
+        assert_eq!(
+            line("a", &[("b=c,d", "e,role=admin")]),
+            "a\t\t\tb\\x3dc\\x2cd=e\\x2crole=admin\n"
         );
     }
 
