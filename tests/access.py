@@ -4,7 +4,7 @@
 import threading
 import time
 
-from harness import AccessFile, Context, HttpConnection, RedisError, expect, main, wait_until
+from harness import AccessFile, Context, HttpConnection, RedisError, expect, main, use_secure_defaults, wait_until
 
 
 class Client(threading.Thread):
@@ -66,9 +66,10 @@ def tokens_change_under_load(context: Context) -> None:
     """A replaced or revoked token stops working, and no request of another token fails."""
     access = AccessFile(context.program, context.folder)
     tokens = {name: access.create(name, "--write-keys", f"{name}/") for name in ("steady", "replaced", "revoked")}
-    server = context.cell(["a"], flags=access.flags)["a"]
+    flags = [*access.flags, *context.key_flags()]
+    server = context.cell(["a"], flags=flags)["a"]
     server.start()
-    servers = [server, context.node("node", "--dev", *access.flags)]
+    servers = [server, context.node("node", "--dev", *flags)]
     for each in servers:
         each.wait_ready()
     clients = {name: start_clients(servers, name, token) for name, token in tokens.items()}
@@ -84,4 +85,5 @@ def tokens_change_under_load(context: Context) -> None:
 
 
 if __name__ == "__main__":
+    use_secure_defaults()
     main(tokens_change_under_load)

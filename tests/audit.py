@@ -3,7 +3,18 @@
 
 import contextlib
 
-from harness import AccessFile, Cell, Certificate, Context, Node, RedisError, expect, main, wait_until
+from harness import (
+    AccessFile,
+    Cell,
+    Certificate,
+    Context,
+    Node,
+    RedisError,
+    expect,
+    main,
+    use_secure_defaults,
+    wait_until,
+)
 
 
 def wait_for_line(process: Node, *parts: str) -> None:
@@ -18,7 +29,7 @@ def cell_and_node(context: Context) -> None:
     access = AccessFile(context.program, context.folder)
     shop = access.create("shop", "--write-keys", "shop/")
     admin = access.create("admin", "--write-keys", "", "--operate", "--metrics")
-    flags = [*access.flags, "--audit-log", "-"]
+    flags = [*access.flags, *context.key_flags(), "--audit-log", "-"]
     cell = Cell(context.program, context.folder, flags=flags)
     for server in cell:
         server.headers["X-Consul-Token"] = admin
@@ -54,7 +65,8 @@ def missing_certificate(context: Context) -> None:
     """A request with a valid token but without a client certificate is logged under its token."""
     access, certificate = AccessFile(context.program, context.folder), Certificate(context.folder)
     token = access.create("shop", "--metrics")
-    flags = [*access.flags, "--audit-log", "-", *certificate.flags("http"), "--http-tls-client-ca", certificate.ca]
+    flags = [*access.flags, *context.key_flags(), "--audit-log", "-"]
+    flags += [*certificate.flags("http"), "--http-tls-client-ca", certificate.ca]
     node = Node(context.program, context.folder, "node", "--dev", *flags)
     node.tls, node.headers = certificate.client_context(), {"X-Consul-Token": token}
     node.start()
@@ -66,7 +78,9 @@ def missing_certificate(context: Context) -> None:
 
 def strangers_are_counted(context: Context) -> None:
     """Refusals without a token beyond their budget are counted, and the log reports their number."""
-    node = context.node("node", "--audit-log", "-", env={"KV_DEMO_RESP_PASSWORD": "s3cret"})
+    secrets = {"KV_DEMO_HTTP_TOKEN": "s3cret", "KV_DEMO_RESP_PASSWORD": "s3cret"}
+    node = context.node("node", *context.key_flags(), "--audit-log", "-", env=secrets)
+    node.headers["X-Consul-Token"] = "s3cret"
     with node.redis() as redis:
         for _ in range(1000):
             with contextlib.suppress(RedisError):
@@ -80,4 +94,5 @@ def strangers_are_counted(context: Context) -> None:
 
 
 if __name__ == "__main__":
+    use_secure_defaults()
     main(cell_and_node, missing_certificate, strangers_are_counted)

@@ -6,7 +6,7 @@ import socket
 import ssl
 import time
 
-from harness import Certificate, Context, Node, Server, expect, main, run, wait_until
+from harness import Certificate, Context, Node, Server, expect, main, run, use_secure_defaults, wait_until
 
 SIGNER = """[ca]
 default_ca = own
@@ -92,4 +92,5 @@ def client_certificates_are_always_verified(context: Context) -> None:
 
 
 if __name__ == "__main__":
+    use_secure_defaults()
     main(expiry_is_announced, authorities_are_reloaded, client_certificates_are_always_verified)

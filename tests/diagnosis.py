@@ -12,7 +12,18 @@ from pathlib import Path
 from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
 
-from harness import Context, Output, Process, enter_namespaces, expect, main, require_programs, run, wait_until
+from harness import (
+    Context,
+    Output,
+    Process,
+    enter_namespaces,
+    expect,
+    main,
+    require_programs,
+    run,
+    use_secure_defaults,
+    wait_until,
+)
 from page import start_browser
 
 MANUAL = Path(__file__).resolve().parent.parent / "docs/how-to/configuration.md"
@@ -239,6 +250,7 @@ def failing_service(context: Context) -> None:
 
 
 if __name__ == "__main__":
+    use_secure_defaults()
     main(
         gossip_port,
         gossip_port_from_start,

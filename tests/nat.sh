@@ -123,7 +123,7 @@ field() { # NODE NUMBER
 }
 start() {
     local node=$1 settings
-    settings=(--in-memory --name "node$node" --bind "0.0.0.0:$(field "$node" 1)" --advertise "$(field "$node" 2)"
+    settings=(--in-memory --insecure gossip,http --name "node$node" --bind "0.0.0.0:$(field "$node" 1)" --advertise "$(field "$node" 2)"
         --http "$(field "$node" 3)" --join "$(field $((node == 0)) 2)")
     # The node that moves hears no confirmation of its keys once its address has gone. With the default timeout, its
     # leave can outlast failure detection, and the others then declare the node dead.

@@ -50,7 +50,7 @@ start() { # NAME ARGUMENT...
     local name=$1
     shift
     KV_DEMO_RESP_PASSWORD=$password "$kv" node --name "$name" --bind 127.0.0.1:0 --http 127.0.0.1:0 \
-        --resp 127.0.0.1:0 "$@" >"$work/$name.out" 2>"$work/$name.log" &
+        --resp 127.0.0.1:0 --insecure gossip,loopback "$@" >"$work/$name.out" 2>"$work/$name.log" &
     pids+=($!)
     for _ in $(seq 300); do
         if grep -q '^Redis clients' "$work/$name.out"; then return; fi

@@ -25,7 +25,18 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from harness import TIMEOUT_S, Context, Failure, expect, free_port, main, require_programs, run, wait_until
+from harness import (
+    TIMEOUT_S,
+    Context,
+    Failure,
+    expect,
+    free_port,
+    main,
+    require_programs,
+    run,
+    use_secure_defaults,
+    wait_until,
+)
 
 ROOT = Path(__file__).resolve().parents[1]
 # A build at the lowest priority may have to share two cores with the rest of CI.
@@ -195,4 +206,5 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 if __name__ == "__main__":
+    use_secure_defaults()
     main(follow_pages, add_arguments=add_arguments)

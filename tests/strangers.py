@@ -14,7 +14,19 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
 
-from harness import AccessFile, Cell, Certificate, Context, Node, expect, free_port, main, require, wait_until
+from harness import (
+    AccessFile,
+    Cell,
+    Certificate,
+    Context,
+    Node,
+    expect,
+    free_port,
+    main,
+    require,
+    use_secure_defaults,
+    wait_until,
+)
 
 FILES = 1024
 # Twice the connections that the largest port holds with that many files.
@@ -26,6 +38,7 @@ STRANGER_HOST = "127.0.0.9"
 RECONNECT_PAUSE_S = 0.01
 MEMORY_GROWTH_MAX = 96 << 20
 LOG_GROWTH_MAX = 1 << 20
+SECRETS = {"KV_DEMO_HTTP_TOKEN": "s3cret", "KV_DEMO_RESP_PASSWORD": "s3cret"}
 
 WRONG_TOKEN = b"GET /members HTTP/1.1\r\nhost: localhost\r\nx-consul-token: wrong\r\n\r\n" * 20
 WRONG_PASSWORD = b"GET " + b"k" * 1000 + b"\r\nRESET\r\nAUTH wrong\r\n"
@@ -95,13 +108,6 @@ def timed(action: Callable[[], object]) -> float:
     return time.monotonic() - start
 
 
-def key_flags(context: Context) -> list[str | Path]:
-    file = context.folder / "keys"
-    file.touch(0o600)
-    file.write_text(context.cli("keygen").stdout)
-    return ["--encrypt-key-file", file]
-
-
 def start_limited(process: Node, *flags: str | Path) -> None:
     process.flags += flags
     process.wrapper = ["sh", "-c", f'ulimit -n {FILES} && exec "$@"', "-"]
@@ -126,7 +132,7 @@ def use_client_ports(process: Node, token: str, dns_port: int | None) -> None:
 def crowd_client_ports(context: Context, certificate: Certificate | None) -> None:
     access = AccessFile(context.program, context.folder)
     token = access.create("team", "--metrics")
-    keys = key_flags(context)
+    keys = context.key_flags()
     node = Node(context.program, context.folder, "node", "--dev")
     for process in (node, Cell(context.program, context.folder, ["a"])["a"]):
         audit = context.folder / f"{process.name}.audit"
@@ -178,10 +184,9 @@ def burst_of_valid_clients(context: Context) -> None:
     """Clients that all connect before any of them sends its token are all served."""
     files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     require(files >= 6 * BURST, "HOSTS", f"raise the hard limit of open files to {6 * BURST}")
-    secrets = {"KV_DEMO_HTTP_TOKEN": "s3cret", "KV_DEMO_RESP_PASSWORD": "s3cret"}
-    node = context.node("node", "--require-token", env=secrets)
-    server = context.cell(["a"])["a"]
-    server.env = {**server.env, **secrets}
+    node = context.node("node", *context.key_flags(), env=SECRETS)
+    server = context.cell(["a"], flags=context.key_flags())["a"]
+    server.env = {**server.env, **SECRETS}
     server.start()
     server.wait_ready()
     request = b"GET /v1/agent/self HTTP/1.1\r\nhost: localhost\r\nx-consul-token: s3cret\r\n\r\n"
@@ -202,7 +207,7 @@ def burst_of_valid_clients(context: Context) -> None:
 
 def server_ports(context: Context) -> None:
     """A cell replaces its leader, and serves another datacentre, while crowds besiege the ports between servers."""
-    keys = key_flags(context)
+    keys = context.key_flags()
     cell = Cell(context.program, context.folder, flags=keys)
     peer_ports = {server.name: free_port() for server in cell}
     for server in cell:
@@ -239,7 +244,7 @@ def server_ports(context: Context) -> None:
 
 def gossip_port(context: Context) -> None:
     """A member joins a node and a server at its first attempt, although strangers fill the port's buffers or places."""
-    keys = key_flags(context)
+    keys = context.key_flags()
     node = context.node("node", *keys)
     server = Cell(context.program, context.folder, ["a"], flags=keys)["a"]
     server.start()
@@ -280,7 +285,7 @@ def has_company(node: Node) -> bool:
 
 def reset_gains_no_time(context: Context) -> None:
     """A Redis client that only sends `RESET` is disconnected."""
-    node = context.node("node", env={"KV_DEMO_RESP_PASSWORD": "s3cret"})
+    node = context.node("node", *context.key_flags(), env=SECRETS)
     with socket.create_connection((node.host, node.redis_port), 10) as redis:
 
         def is_closed() -> bool:
@@ -293,6 +298,7 @@ def reset_gains_no_time(context: Context) -> None:
 
 
 if __name__ == "__main__":
+    use_secure_defaults()
     hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
     main(client_ports, client_ports_with_tls, burst_of_valid_clients, server_ports, gossip_port, reset_gains_no_time)

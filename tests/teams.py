@@ -5,7 +5,19 @@ import json
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
-from harness import AccessFile, Cell, Certificate, Context, Node, Response, expect, free_port, main, wait_until
+from harness import (
+    AccessFile,
+    Cell,
+    Certificate,
+    Context,
+    Node,
+    Response,
+    expect,
+    free_port,
+    main,
+    use_secure_defaults,
+    wait_until,
+)
 
 PASSWORD = "s3cret"
 
@@ -16,7 +28,7 @@ def start_node(context: Context) -> tuple[Node, AccessFile]:
     token = access.create("shop", "--write-services", "shop-")
     access.create("strict", "--write-services", "shop-", "--no-network-checks")
     access.create("admin", "--write-services", "")
-    node = context.node("node", *access.flags, data_dir=context.folder / "node")
+    node = context.node("node", *access.flags, *context.key_flags(), data_dir=context.folder / "node")
     node.headers["X-Consul-Token"] = token
     node.wait_ready()
     return node, access
@@ -134,4 +146,5 @@ def errors_hide_passwords(context: Context) -> None:
 
 
 if __name__ == "__main__":
+    use_secure_defaults()
     main(checks_are_not_local, revoked_checks_stop, datacentres_need_certificates, errors_hide_passwords)

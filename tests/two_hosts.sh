@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# A cluster on two hosts, of which one gets another address meanwhile. They are two
-# network namespaces that this script makes and removes. Needs root and iproute2; without them it says so and
-# exits with 77, unless RUMORMILL_REQUIRE_HOSTS=1 makes that a failure.
+# A cluster on two hosts, of which one gets another address meanwhile. It starts with the README's commands, and runs with
+# the program's own defaults. The hosts are two network namespaces that this script makes and removes. Needs root and
+# iproute2; without them it says so and exits with 77, unless RUMORMILL_REQUIRE_HOSTS=1 makes that a failure.
 #
 # usage: two_hosts.sh PATH-TO-KV-DEMO
 set -euo pipefail
@@ -11,6 +11,7 @@ b=192.0.2.2
 tag=rumor$$
 work=$(mktemp -d)
 pids=()
+unset KV_DEMO_INSECURE
 
 if [ "$(id -u)" != 0 ] || ! command -v ip >/dev/null || ! ip netns add "$tag-a" 2>/dev/null; then
     echo "skipped: network namespaces need root and iproute2"
@@ -41,7 +42,7 @@ done
 start() {
     local side=$1
     shift
-    ip netns exec "$tag-$side" "$kv" node --in-memory "$@" >/dev/null &
+    ip netns exec "$tag-$side" "$kv" node --encrypt-key-file "$work/keys" "$@" >/dev/null &
     pids+=($!)
 }
 on_a() { ip netns exec "$tag-a" "$@"; }
@@ -58,8 +59,9 @@ until_true() {
 }
 
 echo "== two nodes, one per host"
-start a --bind "$a:7946" 2>"$work/a.log"
-start b --bind "$b:7946" --join "$a:7946" 2>"$work/b.log"
+"$kv" keygen >"$work/keys"
+start a --data-dir "$work/a" 2>"$work/a.log"
+start b --data-dir "$work/b" --join "$a" 2>"$work/b.log"
 sees_two() { "$1" "$kv" members --format json | grep -q '"live": 2'; }
 until_true sees_two on_a
 until_true sees_two on_b
@@ -68,6 +70,20 @@ on_a curl -fsS 'http://127.0.0.1:30500/add?key=color&val=green'
 has_green() { test "$(on_b curl -fsS 'http://127.0.0.1:30500/get?key=color')" = green; }
 until_true has_green
 on_b "$kv" members
+
+echo "== a node without the key"
+keyless=(node --in-memory --name keyless --bind "$b:7947" --http 127.0.0.1:30501 --join "$a:7946")
+code=0
+on_b timeout 30 "$kv" "${keyless[@]}" 2>"$work/said" || code=$?
+test "$code" = 2
+grep -q -- --encrypt-key-file "$work/said"
+ip netns exec "$tag-b" "$kv" "${keyless[@]}" --insecure gossip >/dev/null 2>"$work/keyless.log" &
+pids+=($!)
+is_turned_away() { { on_b "$kv" doctor --http 127.0.0.1:30501 || true; } | grep -- --encrypt-key-file; }
+until_true is_turned_away
+on_b curl -fs 'http://127.0.0.1:30501/get?key=color' && exit 1
+sees_two on_a
+echo "it does not start, and with --insecure gossip it is turned away"
 for pid in "${pids[@]}"; do kill "$pid"; done
 wait "${pids[@]}" || true
 grep -q 'leaving the cluster' "$work/a.log"
@@ -75,8 +91,8 @@ pids=()
 
 echo "== a host gets another address"
 moved=192.0.2.3
-start a --bind "$a:7946" --name a --profile local 2>>"$work/a.log"
-start b --name b --profile local --join "$a" 2>>"$work/b.log"
+start a --in-memory --bind "$a:7946" --name a --profile local 2>>"$work/a.log"
+start b --in-memory --name b --profile local --join "$a" 2>>"$work/b.log"
 until_true sees_two on_a
 ip -n "$tag-b" addr del "$b/24" dev "$tag"b
 ip -n "$tag-b" addr add "$moved/24" dev "$tag"b
@@ -92,7 +108,7 @@ ip -n "$tag-b" addr add "$b/24" dev "$tag"b
 
 echo "== a token for the other host"
 export KV_DEMO_HTTP_TOKEN=s3cret
-start a --bind "$a:7946" --http "$a:30500" 2>>"$work/a.log"
+start a --in-memory --bind "$a:7946" --http "$a:30500" 2>>"$work/a.log"
 until_true on_b "$kv" members --http "$a:30500"
 status() { on_b curl -sS -o "$work/said" -w '%{http_code}' "http://$a:30500$1" "${@:2}"; }
 test "$(status /members)" = 401
@@ -111,10 +127,10 @@ echo "who has it asks and operates from the other host, who has not is told of i
 echo "== a hypercube of sixteen, eight per host"
 "$kv" topology hypercube --dim 4 --hosts "$a,$b" >"$work/cube.toml"
 for number in $(seq 1 8); do
-    start a --config "$work/cube.toml" --name "Node$number" --mode matching 2>>"$work/cube.log"
+    start a --in-memory --config "$work/cube.toml" --name "Node$number" --mode matching 2>>"$work/cube.log"
 done
 for number in $(seq 9 16); do
-    start b --config "$work/cube.toml" --name "Node$number" --mode matching 2>>"$work/cube.log"
+    start b --in-memory --config "$work/cube.toml" --name "Node$number" --mode matching 2>>"$work/cube.log"
 done
 sees_sixteen() { "$1" "$kv" members --http 127.0.0.1:30500 --format json | grep -q '"live": 16'; }
 until_true sees_sixteen on_a

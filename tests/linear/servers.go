@@ -68,7 +68,7 @@ func (s *server) start() {
 			others = append(others, address(other+1))
 		}
 	}
-	command := append([]string{"netns", "exec", fmt.Sprint(s.number), s.program, "cell", "--name", fmt.Sprintf("s%d", s.number),
+	command := append([]string{"netns", "exec", fmt.Sprint(s.number), s.program, "cell", "--insecure", "gossip", "--name", fmt.Sprintf("s%d", s.number),
 		"--expect", fmt.Sprint(servers), "--join", strings.Join(others, ","), "--bind", address(s.number),
 		"--http", address(s.number) + ":8500", "--resp", address(s.number) + ":6379", "--data-dir", filepath.Join(s.folder, "data")}, s.flags...)
 	log, err := os.OpenFile(filepath.Join(s.folder, "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)

@@ -27,6 +27,7 @@ from harness import (
     request,
     require_programs,
     run,
+    use_secure_defaults,
     wait_until,
 )
 
@@ -65,7 +66,8 @@ class Cluster:
         self.access, self.certificate = AccessFile(context.program, context.folder), Certificate(context.folder)
         self.tokens = {name: self.access.create(name, *words) for name, words in rules.items()}
         admin = self.access.create("admin", "--write-keys=", "--write-services=", "--metrics")
-        flags = [*self.access.flags, *self.certificate.flags("http"), *self.certificate.flags("resp")]
+        flags = [*self.access.flags, *context.key_flags()]
+        flags += [*self.certificate.flags("http"), *self.certificate.flags("resp")]
         self.server = context.cell(["a"], flags=flags)["a"]
         node_flags = [*flags, "--ca-file", self.certificate.ca]
         self.node = Node(context.program, context.folder, "node", *node_flags, join=[self.server])
@@ -160,4 +162,5 @@ def redis_py(context: Context) -> None:
 
 
 if __name__ == "__main__":
+    use_secure_defaults()
     main(go_client, prometheus, patroni, redis_py)
