@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""Encrypted cells of a release roll to this program under load, and lose no acknowledged write."""
+"""Clusters of a release roll to this program under load, and lose no acknowledged write.
+
+The clusters are encrypted from the start, or get their gossip key after the upgrade. The latter scenario needs root.
+"""
 
 import argparse
 import itertools
@@ -7,23 +10,69 @@ import re
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
-from harness import Cell, Context, Node, expect, free_port, main, wait_until
+from harness import (
+    Cell,
+    Context,
+    HttpConnection,
+    Node,
+    enter_namespaces,
+    expect,
+    free_port,
+    main,
+    request,
+    run,
+    use_secure_defaults,
+    wait_until,
+)
 
 NOISE = "Noise_NNpsk0_25519_AESGCM_SHA256"
 # Just longer than a message of Noise.
 LONG_VALUE = bytes(range(256)) * 260
+TOKEN = "s3cret"
 
 # A server, and the query string that selects a datacentre.
 Route = tuple[Node, str]
 
 
-def key_flags(context: Context) -> list[str | Path]:
-    path = context.folder / "keys"
-    path.touch(0o600)
-    path.write_text(context.cli("keygen").stdout)
-    return ["--encrypt-key-file", path]
+class Writer(threading.Thread):
+    """Writes new keys at one member, and records which writes were acknowledged. `path` has `{}` in place of the key."""
+
+    def __init__(self, member: Node, path: str, prefix: str) -> None:
+        super().__init__()
+        self.member, self.path, self.prefix = member, path, prefix
+        self.acknowledged: list[str] = []
+        self.is_over = threading.Event()
+
+    def run(self) -> None:
+        for turn in itertools.count():
+            if self.is_over.wait(0.02):
+                return
+            key = f"{self.prefix}/{turn}"
+            if (response := self.member.put(self.path.format(key), key)).ok and response.body != b"false":
+                self.acknowledged.append(key)
+
+
+@contextmanager
+def running(writers: Sequence[Writer]) -> Iterator[None]:
+    for writer in writers:
+        writer.start()
+    try:
+        yield
+    finally:
+        for writer in writers:
+            writer.is_over.set()
+        for writer in writers:
+            writer.join()
+
+
+def wait_for_progress(writers: Sequence[Writer]) -> None:
+    goals = [len(writer.acknowledged) + 10 for writer in writers]
+    for writer, goal in zip(writers, goals, strict=True):
+        what = f"{writer.member.name} acknowledges writes at {writer.path}"
+        wait_until(lambda writer=writer, goal=goal: len(writer.acknowledged) >= goal, what, 60)
 
 
 @contextmanager
@@ -32,38 +81,34 @@ def load(routes: Sequence[Route]) -> Iterator[Callable[[], None]]:
 
     Yields a function that waits until every route has acknowledged more writes, and one has carried a long value.
     """
-    stop = threading.Event()
-    acknowledged: list[list[str]] = [[] for _ in routes]
+    writers = [Writer(server, "/v1/kv/{}?" + query, f"load/{number}") for number, (server, query) in enumerate(routes)]
     long_routes = itertools.cycle(routes)
 
-    def write(number: int) -> None:
-        server, query = routes[number]
-        for turn in itertools.count():
-            if stop.wait(0.02):
-                return
-            key = f"load/{number}/{turn}"
-            if server.put(f"/v1/kv/{key}?{query}", key).body == b"true":
-                acknowledged[number].append(key)
-
     def wait_for_writes() -> None:
-        goals = [len(keys) + 10 for keys in acknowledged]
-        for (server, _), keys, goal in zip(routes, acknowledged, goals, strict=True):
-            wait_until(lambda keys=keys, goal=goal: len(keys) >= goal, f"{server.name} acknowledges writes", 60)
+        wait_for_progress(writers)
         pass_long_value(*next(long_routes))
 
-    threads = [threading.Thread(target=write, args=[number]) for number in range(len(routes))]
-    for thread in threads:
-        thread.start()
-    try:
+    with running(writers):
         yield wait_for_writes
-    finally:
-        stop.set()
-        for thread in threads:
-            thread.join()
-    for (server, query), keys in zip(routes, acknowledged, strict=True):
-        lost = set(keys) - set(server.get(f"/v1/kv/load/?keys&consistent&{query}").json())
+    for (server, query), writer in zip(routes, writers, strict=True):
+        lost = set(writer.acknowledged) - set(server.get(f"/v1/kv/load/?keys&consistent&{query}").json())
         expect(not lost, f"{len(lost)} writes through {server.name} are lost:", sorted(lost)[:5])
-    print(f"{sum(map(len, acknowledged))} writes were acknowledged, and none is lost")
+    print(f"{sum(len(it.acknowledged) for it in writers)} writes to the cell were acknowledged, and none is lost")
+
+
+@contextmanager
+def store_load(nodes: Sequence[Node]) -> Iterator[Callable[[], None]]:
+    """Like `load`, but for the nodes' own store. In the end, every node must have all acknowledged keys."""
+    writers = [Writer(node, "/kv/{}", node.name) for node in nodes]
+    with running(writers):
+        yield partial(wait_for_progress, writers)
+    keys = [key for writer in writers for key in writer.acknowledged]
+    for node in nodes:
+        connection = HttpConnection(node.host, node.http_port)
+        for key in keys:
+            read = partial(connection.request, "GET", f"/kv/{key}", None, node.headers)
+            wait_until(lambda read=read, key=key: read().text == key, f"{node.name} has the key {key}")
+    print(f"{len(keys)} writes to the store were acknowledged, and none is lost")
 
 
 def pass_long_value(server: Node, query: str) -> None:
@@ -88,7 +133,7 @@ def encryptions(server: Node) -> set[str]:
 def one_cell(context: Context) -> None:
     """Three servers are upgraded one by one. One is rolled back on the way, before the cell may raise its log format."""
     old, new = context.args.released, context.program
-    cell = Cell(old, context.folder, flags=key_flags(context)).start()
+    cell = Cell(old, context.folder, flags=context.key_flags()).start()
     a, b, c = cell
     with load([(server, "") for server in cell]) as wait_for_writes:
         wait_for_writes()
@@ -111,7 +156,7 @@ def one_cell(context: Context) -> None:
 def two_datacentres(context: Context) -> None:
     """Requests pass in both directions between datacentres of different versions, also after a rollback."""
     old, new = context.args.released, context.program
-    flags, wan = key_flags(context), [f"127.0.0.1:{free_port()}" for _ in range(2)]
+    flags, wan = context.key_flags(), [f"127.0.0.1:{free_port()}" for _ in range(2)]
 
     def start_datacentre(name: str, address: str) -> Node:
         own = ["--datacenter", name, "--wan-bind", address, "--wan-join", ",".join(wan)]
@@ -125,9 +170,103 @@ def two_datacentres(context: Context) -> None:
             wait_for_writes()
 
 
+def start_open_cluster(context: Context) -> tuple[list[Node], Cell]:
+    """Starts three nodes without data directories and a cell, all of the release, beyond loopback and without a key."""
+    cell = Cell(context.args.released, context.folder, serves_redis=False)
+    nodes = [Node(context.args.released, context.folder, f"n{it}", join=list(cell), serves_redis=False) for it in "123"]
+    for number, member in enumerate([*cell, *nodes], 1):
+        member.host, member.headers = f"192.0.2.{number}", {"X-Consul-Token": TOKEN}
+        run("ip", "address", "add", f"{member.host}/24", "dev", "lo")
+    for server in cell:
+        server.env["KV_DEMO_HTTP_TOKEN"] = TOKEN
+    cell.start()
+    for node in nodes:
+        # An empty variable counts as unset, and replaces the one that the harness would add.
+        node.env["KV_DEMO_IN_MEMORY"] = ""
+        # Without a gossip key, a node passes a client's token only to the servers that this flag lists.
+        node.flags += ["--cell", ",".join(server.http_address for server in cell)]
+        node.start()
+    for node in nodes:
+        node.wait_ready()
+        wait_until(lambda node=node: node.get("/members").json()["live"] == 6, f"{node.name} lists all members")
+    return nodes, cell
+
+
+def expect_refusal(member: Node, program: Path, *remedies: str) -> None:
+    """Restarts a member with this program, which must name the remedies, and exit without touching the member's files."""
+
+    def read_files() -> dict[Path, bytes]:
+        return {it: it.read_bytes() for it in member.data_dir.rglob("*") if it.is_file()} if member.data_dir else {}
+
+    if member.is_running:
+        expect(member.stop() == 0, f"{member.name} does not stop cleanly")
+    files, member.program = read_files(), program
+    member.start()
+    expect(member.wait() == 2, f"{member.name} is not refused")
+    log = member.log(latest_run=True)
+    expect(all(remedy in log for remedy in remedies), f"{member.name} does not name {remedies}:", log)
+    expect(read_files() == files, f"the refused start has changed the files of {member.name}")
+
+
+def open_cluster(context: Context) -> None:
+    """A cluster without a key is upgraded with two variables, and then encrypted in three rounds, as the guides say."""
+    enter_namespaces(network=True)
+    nodes, cell = start_open_cluster(context)
+    members, routes = [*nodes, *cell], [(nodes[0], ""), (nodes[-1], ""), (cell["a"], "")]
+
+    def wait_for_cell() -> None:
+        status = [context.program, "cell", "status", "--http", cell["c"].http_address]
+        wait_until(lambda: run(*status, env={"KV_DEMO_HTTP_TOKEN": TOKEN}, check=False).ok, "the cell is healthy", 60)
+
+    with load(routes) as wait_for_cell_writes, store_load(nodes) as wait_for_store_writes:
+
+        def roll(*flags: str | Path, splits_cell: bool = False) -> None:
+            for member in members:
+                expect(not member.is_running or member.stop() == 0, f"{member.name} does not stop cleanly")
+                member.program = context.program
+                member.start(*flags)
+                if member in nodes:
+                    member.wait_ready(60)
+                    wait_for_store_writes()
+                elif splits_cell:
+                    member.wait_listening()
+                else:
+                    wait_for_cell()
+            wait_for_cell()
+            wait_for_cell_writes()
+
+        wait_for_store_writes()
+        wait_for_cell_writes()
+        # The operator skips the guide's step, and then follows only half of it.
+        expect_refusal(nodes[0], context.program, "KV_DEMO_INSECURE=", "KV_DEMO_IN_MEMORY=true")
+        for node in nodes:
+            node.env["KV_DEMO_IN_MEMORY"] = "true"
+        expect_refusal(nodes[0], context.program, "KV_DEMO_INSECURE=")
+        expect_refusal(cell["a"], context.program, "KV_DEMO_INSECURE=")
+        for member in members:
+            member.env["KV_DEMO_INSECURE"] = "gossip,http,dns,loopback"
+        roll()
+
+        keys = context.key_flags()
+        # A server with a key cannot reach the servers without one, so this round waits only after the last server.
+        roll(*keys, "--verify-incoming", "off", "--verify-outgoing", "off", splits_cell=True)
+        roll(*keys, "--verify-incoming", "off")
+        for member in members:
+            member.env["KV_DEMO_HTTP_TOKEN"] = TOKEN
+            del member.env["KV_DEMO_INSECURE"]
+        roll(*keys)
+
+    for member in members:
+        expect(request(member.host, member.http_port, "GET", "/members").status in (401, 403), f"{member.name} is open")
+    outsider = context.node("outsider", "--insecure", "gossip,http", join=members, host="192.0.2.1", serves_redis=False)
+    wait_until(lambda: "--encrypt-key-file" in outsider.cli("doctor").text, "a node without the key is turned away")
+    expect(outsider.get("/members").json()["live"] == 1, "a node without the key has joined")
+
+
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--from", dest="released", type=Path, required=True, help="the path of the released kv-demo")
 
 
 if __name__ == "__main__":
-    main(one_cell, two_datacentres, add_arguments=add_arguments)
+    use_secure_defaults()
+    main(one_cell, two_datacentres, open_cluster, add_arguments=add_arguments)

@@ -199,6 +199,7 @@ step_upgrade() {
     check tests/upgrade.py "$RELEASED_KV" "$KV" --untimed
     check tests/expiry_upgrade.py "$KV" --from "$RELEASED_KV"
     check tests/encrypted_upgrade.py "$KV" one-cell --from "$RELEASED_KV"
+    if is_whole; then check tests/encrypted_upgrade.py "$KV" open-cluster --from "$RELEASED_KV"; fi
     check tests/rolling.py "$KV" --times "$(rolling_runs)" --from "$RELEASED_KV"
     check tests/rolling.py "$KV" --data-dirs --from "$RELEASED_KV"
     check tests/deploys.py "$KV" replace --nodes "$(deployed_nodes)" --untimed --from "$RELEASED_KV"
