@@ -3,15 +3,20 @@
 
 Needs root, Debian's prometheus-alertmanager, and micromamba, which installs Consul from conda-forge into
 ~/.cache/rumormill-servers or the folder that RUMORMILL_SERVERS names. Each scenario has a network namespace of its own,
-so the foreign programs can reach nothing but its loopback.
+so the foreign programs can reach nothing outside it. The scenarios with memberlist and Serf need Go and Debian's serf.
+
+Members gossip on an address beyond loopback, so they need the host cluster's key, or `--insecure gossip`. Alertmanager
+cannot use a gossip key.
 """
 
+import base64
 import datetime
 import json
 import os
 import socket
 import time
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 
 from harness import (
@@ -29,10 +34,14 @@ from harness import (
     request,
     require_programs,
     run,
+    use_secure_defaults,
     wait_until,
 )
 
 HOST = "127.0.0.1"
+GOSSIP_HOST = "192.0.2.1"
+WITHOUT_KEY = ("--insecure", "gossip")
+MEMBERLIST_PEER = Path(__file__).resolve().parents[1] / "runtime-mio/tests/interop/peer"
 CONSUL_PACKAGE = "consul=1.7.3"
 SERVERS = Path(os.environ.get("RUMORMILL_SERVERS") or Path.home() / ".cache/rumormill-servers")
 CONSUL = SERVERS / CONSUL_PACKAGE / "bin/consul"
@@ -44,12 +53,17 @@ BROADCASTS = 20
 COPIES_MAX = 16
 
 
+def enter_network() -> None:
+    enter_namespaces(network=True)
+    run("ip", "address", "add", f"{GOSSIP_HOST}/24", "dev", "lo")
+
+
 class Alertmanager:
     """An Alertmanager that exchanges its whole state only when it joins, so that later silences depend on gossip."""
 
     def __init__(self, context: Context, name: str, peer: "Alertmanager | None" = None) -> None:
         gossip_port, self.http_port = free_ports(2)
-        self.gossip_address = f"{HOST}:{gossip_port}"
+        self.gossip_address = f"{GOSSIP_HOST}:{gossip_port}"
         config = context.folder / f"{name}.yml"
         config.write_text("route: {receiver: none}\nreceivers: [{name: none}]\n")
         self.process = context.spawn(
@@ -105,11 +119,11 @@ class ConsulAgent:
 
     def __init__(self, context: Context, name: str, key: str, server: "ConsulAgent | None" = None) -> None:
         gossip_port, self.http_port, rpc_port = free_ports(3)
-        self.gossip_address = f"{HOST}:{gossip_port}"
+        self.gossip_address = f"{GOSSIP_HOST}:{gossip_port}"
         settings = {
             "node_name": name,
             "data_dir": str(context.folder / name),
-            "bind_addr": HOST,
+            "bind_addr": GOSSIP_HOST,
             "client_addr": HOST,
             "ports": {"serf_lan": gossip_port, "http": self.http_port, "server": rpc_port, "serf_wan": -1, "dns": -1},
             "encrypt": key,
@@ -144,8 +158,15 @@ ALIVE, LEFT = 1, 3
 Guest = tuple[Process, int]
 
 
+def start_member(member: Node) -> Node:
+    member.gossip_host = GOSSIP_HOST
+    member.start()
+    member.wait_listening()
+    return member
+
+
 def start_node(context: Context, name: str, seed: str, *flags: str, env: dict[str, str] | None = None) -> Guest:
-    node = context.node(name, *flags, join=[seed], env=env)
+    node = start_member(Node(context.program, context.folder, name, *WITHOUT_KEY, *flags, join=[seed], env=env))
     return node, node.gossip_port
 
 
@@ -153,21 +174,22 @@ def start_server(context: Context, name: str, seed: str, *flags: str) -> Guest:
     # The cell never gets enough servers to elect a leader, which does not matter for gossip.
     server = Server(context.program, context.folder, name, *flags, join=[seed], data_dir=context.folder / name)
     server.expect = 7
-    server.start()
+    server.flags += WITHOUT_KEY
+    start_member(server)
     return server, server.gossip_port
 
 
 def start_chat(context: Context, name: str, seed: str, *flags: str) -> Guest:
     # The chat stays because it waits for more members.
     port = free_port()
-    words = ["chat", "--group", "guests", "--name", name, "--bind", f"{HOST}:{port}", "--join", seed]
-    return context.spawn(name, context.program, *words, "--expect", 99, "--stay", *flags), port
+    words = ["chat", "--group", "guests", "--name", name, "--bind", f"{GOSSIP_HOST}:{port}", "--join", seed]
+    return context.spawn(name, context.program, *words, "--expect", 99, "--stay", *WITHOUT_KEY, *flags), port
 
 
 def send_user_message(port: int, payload: bytes) -> None:
     """Sends a datagram as memberlist does for both broadcasts and direct messages: the type 8, then the payload."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
-        sender.sendto(b"\x08" + payload, (HOST, port))
+        sender.sendto(b"\x08" + payload, (GOSSIP_HOST, port))
 
 
 def expect_no_warning_about_messages(*processes: Process) -> None:
@@ -178,7 +200,7 @@ def expect_no_warning_about_messages(*processes: Process) -> None:
 
 def silences_arrive(context: Context, start_guest: Callable[[Context, str, str], Guest]) -> None:
     require_programs("prometheus-alertmanager", need="PEERS")
-    enter_namespaces(network=True)
+    enter_network()
     first = Alertmanager(context, "first")
     second = Alertmanager(context, "second", first)
     guests = []
@@ -220,7 +242,7 @@ def alertmanager_with_chats(context: Context) -> None:
 def forwarding_is_turned_off(context: Context) -> None:
     """The flag, the variable and the key of the file each keep a foreign datagram from the other members."""
     require_programs("prometheus-alertmanager", need="PEERS")
-    enter_namespaces(network=True)
+    enter_network()
     # Each guest has a host of its own, so that no other guest could be the one that serves the host.
     hosts = [Alertmanager(context, f"host-{number}") for number in range(5)]
     seeds, off = [host.gossip_address for host in hosts], "--forward-foreign=off"
@@ -248,7 +270,8 @@ def forwarding_is_turned_off(context: Context) -> None:
 
 def serfs_direct_messages_stay_private(context: Context) -> None:
     """With the profile `serf`, a node spreads an event, but not the response to a query."""
-    node = context.node("guest", "--profile", "serf")
+    enter_network()
+    node = start_member(Node(context.program, context.folder, "guest", "--profile", "serf", *WITHOUT_KEY))
     send_user_message(node.gossip_port, b"\x05a response")
     # The copies of an event count as duplicates, which shows that the node has read all three datagrams.
     for _ in range(2):
@@ -256,6 +279,75 @@ def serfs_direct_messages_stay_private(context: Context) -> None:
     wait_until(lambda: node.metrics().value("rumormill_rumor_duplicates_total") == 1, "the node has read the datagrams")
     expect(node.metrics().value("rumormill_rumors_received_total") == 1, "the node took a response for a broadcast")
     expect_no_warning_about_messages(node)
+
+
+# Starts a foreign member called `host` at a gossip address, with a gossip key in base64 or without a key. Returns a
+# function that tells whether that member has seen another one join (`True`) or leave (`False`).
+StartHost = Callable[[Context, str, str | None], Callable[[str, bool], bool]]
+
+
+def start_serf(context: Context, address: str, key: str | None) -> Callable[[str, bool], bool]:
+    rpc = f"-rpc-addr={HOST}:{free_port()}"
+    flags = ["-node=host", f"-bind={address}", rpc, *([f"-encrypt={key}"] if key else [])]
+    context.spawn(f"serf-{address}", "serf", "agent", *flags)
+    wait_until(lambda: run("serf", "members", rpc, check=False).ok, "Serf answers")
+
+    def has_seen(name: str, is_alive: bool) -> bool:
+        return name in run("serf", "members", rpc, f"-status={'alive' if is_alive else 'left'}").stdout
+
+    return has_seen
+
+
+def start_memberlist(context: Context, address: str, key: str | None) -> Callable[[str, bool], bool]:
+    words = [context.folder / "peer", "--name", "host", "--bind", address]
+    words += ["--keys", base64.b64decode(key).hex()] if key else []
+    # The program ends with its input, so the input is a pipe that the program itself holds open.
+    name = f"memberlist-{address}"
+    os.mkfifo(context.folder / name)
+    peer = context.spawn(name, *words, wrapper=["sh", "-c", 'exec "$@" 0<>"$0"', context.folder / name])
+    wait_until(lambda: '"event":"ready"' in peer.log(), "memberlist listens")
+
+    def has_seen(name: str, is_alive: bool) -> bool:
+        event = f'"event":"{"join" if is_alive else "gone"}"'
+        return any(event in line and f'"name":"{name}"' in line for line in peer.log().splitlines())
+
+    return has_seen
+
+
+def join_with_and_without_key(context: Context, start_host: StartHost, *flags: str) -> None:
+    """A node joins a host cluster with that cluster's key, and a cluster without a key only with consent."""
+    key_flags = context.key_flags()
+    key = Path(key_flags[-1]).read_text().strip()
+    for name, host_key, access in ("keyed", key, key_flags), ("keyless", None, WITHOUT_KEY):
+        address = f"{GOSSIP_HOST}:{free_port()}"
+        has_seen = start_host(context, address, host_key)
+        node = Node(context.program, context.folder, name, *flags, join=[address])
+        node.gossip_host = GOSSIP_HOST
+        node.start()
+        expect(node.wait() == 2 and "--insecure gossip" in node.log(), "a node starts without a key and consent")
+        node.flags += access
+        start_member(node)
+        wait_until(partial(has_seen, name, True), f"the host lists the {name} node")
+        wait_until(lambda node=node: node.get("/members").json()["live"] == 2, f"the {name} node lists the host")
+        expect(node.stop() == 0, f"the {name} node does not stop cleanly")
+        wait_until(partial(has_seen, name, False), f"the host sees the {name} node leave")
+
+
+def serf_with_and_without_key(context: Context) -> None:
+    """A node joins and leaves a Serf agent, once with a gossip key and once with `--insecure gossip`."""
+    require_programs("serf", need="PEERS")
+    enter_network()
+    join_with_and_without_key(context, start_serf, "--profile", "serf")
+
+
+def memberlist_with_and_without_key(context: Context) -> None:
+    """The same holds for a program that uses memberlist."""
+    require_programs("go", need="PEERS")
+    # Go may have to download modules, which it cannot do inside the namespace.
+    build = ["go", "build", "-C", MEMBERLIST_PEER, "-buildvcs=false", "-o", context.folder / "peer", "."]
+    run(*build, timeout=900)
+    enter_network()
+    join_with_and_without_key(context, start_memberlist)
 
 
 def consul_with_nodes(context: Context) -> None:
@@ -274,7 +366,7 @@ def consul_with_nodes(context: Context) -> None:
             CONSUL_PACKAGE,
             timeout=900,
         )
-    enter_namespaces(network=True)
+    enter_network()
     key = context.cli("keygen").stdout.strip()
     server = ConsulAgent(context, "server", key)
     client = ConsulAgent(context, "client", key, server)
@@ -284,7 +376,8 @@ def consul_with_nodes(context: Context) -> None:
         key_file.touch(0o600)
         key_file.write_text(f"{key}\n")
         flags = ["--profile", "serf", "--encrypt-key-file", key_file]
-        guests.append(context.node(f"guest-{number}", *flags, join=[server.gossip_address]))
+        node = Node(context.program, context.folder, f"guest-{number}", *flags, join=[server.gossip_address])
+        guests.append(start_member(node))
     names = [guest.name for guest in guests]
     for agent in (server, client):
         agent.wait_for_members(ALIVE, names)
@@ -305,11 +398,14 @@ def consul_with_nodes(context: Context) -> None:
 
 
 if __name__ == "__main__":
+    use_secure_defaults()
     main(
         alertmanager_with_nodes,
         alertmanager_with_servers,
         alertmanager_with_chats,
         forwarding_is_turned_off,
         serfs_direct_messages_stay_private,
+        serf_with_and_without_key,
+        memberlist_with_and_without_key,
         consul_with_nodes,
     )

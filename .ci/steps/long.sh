@@ -36,7 +36,7 @@ step_consul_programs() {
     check tests/services/programs.py "$KV"
 }
 
-# Our members do not harm a cluster of Alertmanagers or of Consul's agents that they have joined.
+# Our members do not harm a cluster of Alertmanager, Serf, memberlist or Consul that they have joined.
 step_guests() {
     needs_program
     check tests/guests.py "$KV"

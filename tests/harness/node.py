@@ -47,6 +47,8 @@ class Node(Process):
         self.program, self.name, self.flags, self.join = program, name, list(flags), list(join)
         self.data_dir, self.host, self.serves_redis = data_dir, host, serves_redis
         self.gossip_port, self.http_port, self.redis_port = ports or free_ports(3)
+        # Set if gossip listens on another address than the ports for clients.
+        self.gossip_host: str | None = None
         # Sent with every request, for example a token.
         self.headers: dict[str, str] = {}
         # Set if the HTTP port takes only TLS.
@@ -54,7 +56,7 @@ class Node(Process):
 
     @property
     def gossip_address(self) -> str:
-        return self._address(self.gossip_port)
+        return self._address(self.gossip_port, self.gossip_host)
 
     @property
     def http_address(self) -> str:
@@ -64,8 +66,9 @@ class Node(Process):
     def redis_address(self) -> str:
         return self._address(self.redis_port)
 
-    def _address(self, port: int) -> str:
-        return f"[{self.host}]:{port}" if ":" in self.host else f"{self.host}:{port}"
+    def _address(self, port: int, host: str | None = None) -> str:
+        host = host or self.host
+        return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
     def command_line(self) -> list[Word]:
         words: list[Word] = [self.program, self.subcommand, "--name", self.name]
