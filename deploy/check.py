@@ -21,6 +21,8 @@ program, metrics = Path(sys.argv[1]).resolve(), Path(sys.argv[2]).read_text()
 work = tempfile.TemporaryDirectory()
 folder = Path(work.name)
 POD_IP = "192.0.2.7"
+# The files must work with the program's own defaults.
+os.environ.pop("KV_DEMO_INSECURE", None)
 
 
 def run(*command, **more):
@@ -56,9 +58,10 @@ def check(name, command, arguments, variables):
         sys.exit(f"{name}: the program knows no {', '.join(sorted(strange))}")
     if not variables.get("KV_DEMO_DATA_DIR"):
         sys.exit(f"{name}: KV_DEMO_DATA_DIR is not set, so the data would not survive a restart")
-    if command == "node":
-        run(program, "node", "--check", *arguments, env={**os.environ, **variables})
-    else:
+    if "insecure" in " ".join([*arguments, *variables]).lower():
+        sys.exit(f"{name}: give the member its secrets instead of --insecure")
+    run(program, command, "--check", *arguments, env={**os.environ, **variables})
+    if command == "cell":
         start_cell(arguments, {**os.environ, **variables})
     print(f"{name}: its flags and variables are right")
 
@@ -111,15 +114,24 @@ for file in sorted(here.glob("*.service")):
         sys.exit("\n".join(wrong))
 
 image = dict(re.findall(r"(KV_DEMO_\w+)=(\S+)", (here / "Containerfile").read_text()))
-composed = {}
+user = re.search(r"^USER (\d+)", (here / "Containerfile").read_text(), re.M)[1]
+composed, secrets = {}, {}
 for file in (here / "compose.yaml", here / "compose-cell.yaml", here / "compose-both.yaml"):
     text = re.sub(r"\$\{KV_DEMO_HTTP_TOKEN.*?\}", "s3cret", file.read_text())
-    for name, service in yaml.safe_load(text)["services"].items():
+    project = yaml.safe_load(text)
+    for name, service in project["services"].items():
         # Compose merges a service with the service of the same name in an earlier file.
         earlier = composed.get(name, {"environment": {}})
         service = composed[name] = {**earlier, **service, "environment": earlier["environment"] | service["environment"]}
         command = service.get("entrypoint", ["node"])[-1]
-        check(f"{file.name}, {name}", command, service["command"], {**image, **service["environment"]})
+        secrets |= project.get("secrets", {})
+        variables = {**image, **service["environment"]}
+        for secret in service["secrets"]:
+            if secret["uid"] != user or "environment" not in secrets[secret["source"]]:
+                sys.exit(f"{file.name}, {name}: the image's user cannot read the secret {secret['source']}")
+            mounted = {f"/run/secrets/{secret['source']}": str(folder / secret["source"])}
+            variables = {variable: mounted.get(value, value) for variable, value in variables.items()}
+        check(f"{file.name}, {name}", command, service["command"], variables)
 
 
 def referenced(source: dict[str, dict[str, str]], fields: dict[str, str]) -> str:

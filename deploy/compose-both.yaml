@@ -1,23 +1,15 @@
 # Connects the nodes of compose.yaml to the cell of compose-cell.yaml. Pass all three files to Compose, this one last.
 name: kv-demo
 
-x-node: &node
+# All members have the same gossip key, so a node forwards keys and locks to the servers that it meets.
+x-member: &member
   environment:
-    KV_DEMO_JOIN: node1,node2,node3,cell
-    # Without gossip keys, a node passes a client's token only to the servers that this name lists.
-    KV_DEMO_CELL: cell:8500
-
-x-server: &server
-  environment:
-    KV_DEMO_JOIN: server1,server2,server3,node1,node2,node3
-  networks:
-    default:
-      aliases: [cell]
+    KV_DEMO_JOIN: node1,node2,node3,server1,server2,server3
 
 services:
-  node1: *node
-  node2: *node
-  node3: *node
-  server1: *server
-  server2: *server
-  server3: *server
+  node1: *member
+  node2: *member
+  node3: *member
+  server1: *member
+  server2: *member
+  server3: *member

@@ -1,4 +1,5 @@
 # A cell of three servers on one machine, to try locks and keys: http://127.0.0.1:8501 to 8503 are their HTTP ports.
+# Export the gossip key in KV_DEMO_KEYS and a token in KV_DEMO_HTTP_TOKEN first: see docs/how-to/deploying.md.
 name: kv-demo-cell
 
 x-server: &server
@@ -12,10 +13,14 @@ x-server: &server
   environment:
     KV_DEMO_EXPECT: "3"
     KV_DEMO_JOIN: server1,server2,server3
+    KV_DEMO_ENCRYPT_KEY_FILE: /run/secrets/keys
     # A port that is reached from outside the container needs a token.
     KV_DEMO_HTTP: 0.0.0.0:8500
     KV_DEMO_HTTP_TOKEN: ${KV_DEMO_HTTP_TOKEN:?set it to the output of kv-demo keygen}
-  # The image's own check is for nodes. This one fails at every server while any server of the cell is not healthy.
+  secrets:
+    - {source: keys, uid: "65532", gid: "65532", mode: 0400}
+  # The image's own check only asks whether the process answers. This one fails at every server while any server of
+  # the cell is not healthy.
   healthcheck:
     test: [CMD, kv-demo, cell, status]
 
@@ -35,6 +40,11 @@ services:
     command: [--name, server3]
     ports: ["127.0.0.1:8503:8500"]
     volumes: ["server3:/data"]
+
+# Compose copies the gossip key into each container. A mounted file would keep an owner that the image's user is not.
+secrets:
+  keys:
+    environment: KV_DEMO_KEYS
 
 volumes:
   server1:

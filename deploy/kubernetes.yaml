@@ -76,7 +76,8 @@ spec:
             - --encrypt-key-file=/secrets/keys
             # Clients need it, probes do not.
             - --http-token-file=/secrets/token
-            # A service mesh's sidecar passes the requests of other pods on from loopback.
+            # A service mesh's sidecar passes the requests of other pods on from loopback. So the token is required
+            # there even while an upgrade sets KV_DEMO_INSECURE.
             - --require-token
           env:
             # Commands that are run by `kubectl exec` read the token here.

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds the image, runs it, and lets it join a node outside of it by a host name. Each must read what the other
-# wrote, the health check must pass, and the store must outlive the container's end. Then it compares the other
-# files of this folder with the program.
+# wrote, the health check must pass although the token is in a file, and the store must outlive the container's end.
+# Without a key the image must refuse to start. Then it compares the other files of this folder with the program.
 #
 # buildah runs the image in a root folder of its own and without further walls, which works on machines where
 # containers may not start others. The two hosts are network namespaces that this script makes and removes. It
@@ -18,6 +18,7 @@ tag=rumor$$
 work=$(mktemp -d)
 store=(--root "$work/images" --runroot "$work/run" --storage-driver vfs)
 PATH=$PATH:/usr/sbin:/sbin
+unset KV_DEMO_INSECURE
 
 skip() {
     rm -rf "$work"
@@ -68,7 +69,8 @@ ip -n "$tag-in" addr add 198.51.100.2/24 dev net
 
 # What a node answers; both have the usual port on their own loopback.
 ask() { # HOST PATH
-    ip netns exec "$tag-$1" curl -fsS --max-time 2 "http://127.0.0.1:30500$2" 2>/dev/null
+    ip netns exec "$tag-$1" curl -fsS --max-time 2 --header "Authorization: Bearer $(cat "$work/token")" \
+        "http://127.0.0.1:30500$2" 2>/dev/null
 }
 becomes() { # EXPECTED HOST PATH
     for _ in $(seq 300); do
@@ -86,22 +88,30 @@ container=$(buildah "${store[@]}" from --quiet --add-host seed.test:198.51.100.1
 said() { # FIELD: a command that the image names, word by word
     buildah "${store[@]}" inspect --format "{{range .Docker.Config.$1}}{{println .}}{{end}}" "$container" | sed '/^$/d'
 }
-# Its user reads the keys as docs/how-to/deploying.md hands them over.
-(umask 077; "$kv" keygen >"$work/keys")
-install --owner 65532 --mode 400 "$work/keys" "$work/container.keys"
+# Its user reads the secrets as docs/how-to/deploying.md hands them over.
+for secret in keys token; do
+    "$kv" keygen >"$work/$secret"
+    install --owner 65532 --mode 400 "$work/$secret" "$work/container.$secret"
+done
 in_container() {
     ip netns exec "$tag-in" buildah "${store[@]}" run --isolation chroot --volume "$work/container.keys:/keys:ro" \
-        --env KV_DEMO_ENCRYPT_KEY_FILE=/keys "$container" -- "$@"
+        --volume "$work/container.token:/token:ro" --env KV_DEMO_ENCRYPT_KEY_FILE="${key_file-/keys}" "$container" -- "$@"
 }
 mapfile -t entry < <(said Entrypoint)
 mapfile -t health < <(said Healthcheck.Test | sed 1d)
+
+status=0
+key_file='' in_container "${entry[@]}" >"$work/keyless.out" 2>&1 || status=$?
+[ "$status" = 2 ] && grep -q -- --encrypt-key-file "$work/keyless.out" \
+    || fail "the image does not ask for a key: $(cat "$work/keyless.out")"
+if in_container "${health[@]}" 2>/dev/null; then fail "the health check passes without a node"; fi
 
 # ── Two nodes ────────────────────────────────────────────────────────────────────────────────────
 
 # `ip netns exec` becomes the node, so that signals reach it.
 ip netns exec "$tag-out" "$kv" node --name out --in-memory --encrypt-key-file "$work/keys" >/dev/null 2>"$work/out.log" &
 outside=$!
-in_container "${entry[@]}" --name in --join seed.test >/dev/null 2>"$work/in.log" &
+in_container "${entry[@]}" --name in --join seed.test --http 0.0.0.0:30500 --http-token-file /token >/dev/null 2>"$work/in.log" &
 inside=$!
 becomes "the node is ready" out /readyz
 becomes "the node is ready" in /readyz
@@ -110,6 +120,8 @@ becomes "" in "/add?key=from-inside&val=blue"
 becomes green in "/get?key=from-outside"
 becomes blue out "/get?key=from-inside"
 in_container "${health[@]}" || fail "the health check fails"
+if in_container kv-demo members 2>/dev/null; then fail "the node answers without its token"; fi
+in_container kv-demo members --token-file /token >/dev/null || fail "the node does not take its token"
 ask out /metrics >"$work/metrics"
 
 # As `docker stop` does.
@@ -119,7 +131,7 @@ kill "$outside"
 wait "$outside" || fail "the node outside does not end well"
 
 # A cell has figures of its own.
-ip netns exec "$tag-out" "$kv" cell --expect 1 --data-dir "$work/cell" >/dev/null 2>"$work/cell.log" &
+ip netns exec "$tag-out" "$kv" cell --expect 1 --data-dir "$work/cell" --encrypt-key-file "$work/keys" >/dev/null 2>"$work/cell.log" &
 cell=$!
 for _ in $(seq 300); do
     if ip netns exec "$tag-out" curl -fsS http://127.0.0.1:8500/metrics >>"$work/metrics" 2>/dev/null; then break; fi
