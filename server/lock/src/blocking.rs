@@ -286,6 +286,12 @@ impl BlockingSession {
         self.0.standing()
     }
 
+    /// Time for which the session stays [`Safe`](Standing::Safe) without a further renewal; zero if it is not safe.
+    #[must_use]
+    pub fn safe_for(&self) -> Duration {
+        self.0.0.safe_for()
+    }
+
     /// Acquires a lock. Waits in the queue for up to `max_wait`; zero tries once. Returns the fencing token. `None` if
     /// other sessions hold the lock, or if [`unlock`](Self::unlock) has ended the wait.
     ///
@@ -300,8 +306,7 @@ impl BlockingSession {
         max_wait: Duration,
     ) -> Result<Option<u64>, ClientError> {
         let session = &self.0.0;
-        let ticket = session.client.ticket();
-        wait(session.acquire(key, mode, max_wait, &ticket.query()))
+        wait(session.acquire(key, mode, max_wait, &mut session.client.ticket()))
     }
 
     /// Releases a lock. Returns `false` if the session did not hold the lock.
@@ -311,8 +316,7 @@ impl BlockingSession {
     /// [`ClientError`]
     pub fn unlock(&self, key: &str) -> Result<bool, ClientError> {
         let session = &self.0.0;
-        let ticket = session.client.ticket();
-        wait(session.release(key, &ticket.query()))
+        wait(session.release(key, &mut session.client.ticket()))
     }
 
     /// Closes the session. Its locks are released at once, and pending calls of [`lock`](Self::lock) return

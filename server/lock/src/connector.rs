@@ -6,6 +6,8 @@ use std::io;
 
 use hyper::body::Body;
 use hyper::client::conn::http1::{Builder, SendRequest};
+use hyper::header::{CONTENT_LENGTH, HeaderValue};
+use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -34,6 +36,16 @@ pub fn set_keepalive(stream: &TcpStream) -> io::Result<()> {
         socket.set_tcp_user_timeout(Some(USER_TIMEOUT)),
     ];
     results.into_iter().collect()
+}
+
+/// Adds `Content-Length: 0` to a request whose method expects a body, if the body is empty (RFC 9110, section 8.6).
+///
+/// hyper leaves the header out in that case, and strict proxies then refuse the request with status 411.
+pub fn declare_empty_body(request: &mut Request<impl Body>) {
+    let expects_body = matches!(*request.method(), Method::PUT | Method::POST | Method::PATCH);
+    if expects_body && request.body().is_end_stream() {
+        request.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
+    }
 }
 
 /// A connection of any type.

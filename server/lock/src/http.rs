@@ -162,6 +162,7 @@ impl ConnectionPool {
         let (_, addr) = split_scheme(server);
         let host = HeaderValue::from_str(addr).ok().filter(|_| is_address(addr));
         request.headers_mut().insert(HOST, host.ok_or(RequestError::InvalidAddress)?);
+        connector::declare_empty_body(&mut request);
         let is_streamed = request.extensions().get::<Streamed>().is_some();
         let asked = timeout(within, self.begin(server, request));
         let asked = asked.await.map_err(|_| RequestError::TimedOut)?;

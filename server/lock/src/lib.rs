@@ -18,6 +18,9 @@
 //! | handle outages, which are otherwise named on standard error after 2 s | [`Client::on_silence`] |
 //! | use the client without async | [`blocking`] |
 //!
+//! A lock is named by a key. Taking and releasing the lock keeps that key's value. A server of 0.1.9 cannot do that, so
+//! it grants exclusive locks only on keys without a value.
+//!
 //! # Addresses of the servers
 //!
 //! [`Client::new`] takes their addresses, of which one reachable is enough. [`Client::finding`] takes a function that
@@ -47,6 +50,7 @@ mod error;
 mod http;
 mod lease;
 mod lock;
+mod old_server;
 mod servers;
 mod session;
 mod tickets;

@@ -1,12 +1,14 @@
 //! Locks that are released when dropped, even while a call still waits for them.
 
 use core::time::Duration;
+use std::io::{self, Write as _};
 use std::sync::Arc;
 
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use crate::client::RETRY_PAUSE;
+use crate::old_server::UPGRADE_REQUIRED;
 use crate::session::{Mode, SessionState};
 use crate::tickets::Ticket;
 use crate::{ClientError, Session, Standing};
@@ -117,12 +119,13 @@ impl Session {
         max_wait: Duration,
     ) -> Result<Option<Lock>, ClientError> {
         let Some(key_guard) = KeyGuard::new(&self.0, key) else { return Ok(None) };
-        let ticket = self.0.client.ticket();
-        let asked = ticket.query();
+        let state = LockState::Requested(self.0.client.ticket());
         // From here on, dropping the lock releases what the cell may have granted.
-        let mut lock =
-            Lock { key_guard: Arc::new(key_guard), token: 0, state: LockState::Requested(ticket) };
-        let token = self.0.acquire(key, mode, max_wait, &asked).await?;
+        let mut lock = Lock { key_guard: Arc::new(key_guard), token: 0, state };
+        let token = match &mut lock.state {
+            LockState::Requested(ticket) => self.0.acquire(key, mode, max_wait, ticket).await?,
+            LockState::Held | LockState::Released => None,
+        };
         (lock.token, lock.state) = match token {
             Some(token) => (token, LockState::Held),
             None => (0, LockState::Released),
@@ -167,7 +170,7 @@ impl Lock {
     /// Starts to release the lock. Retries for as long as the session lives.
     fn start_release(&mut self) -> Option<JoinHandle<()>> {
         let client = &self.key_guard.session.client;
-        let ticket = match core::mem::replace(&mut self.state, LockState::Released) {
+        let mut ticket = match core::mem::replace(&mut self.state, LockState::Released) {
             // A copy of the acquire request may still be under way. The next ticket number makes the servers reject it.
             LockState::Requested(mut ticket) => {
                 ticket.renew();
@@ -179,11 +182,16 @@ impl Lock {
         let key_guard = Arc::clone(&self.key_guard);
         Some(self.key_guard.session.runtime.spawn(async move {
             let KeyGuard { session, key } = &*key_guard;
-            let is_silence_reported = async || {
-                let told = session.release(key, &ticket.query()).await;
-                !matches!(told, Err(ClientError::Unanswered(_)))
-            };
-            while session.standing() != Standing::Expired && !is_silence_reported().await {}
+            while session.standing() != Standing::Expired {
+                match session.release(key, &mut ticket).await {
+                    Err(ClientError::Unanswered(_)) => {}
+                    // No caller gets this error, and other programs may be waiting for the lock.
+                    Err(ClientError::Refused { status: UPGRADE_REQUIRED, why }) => {
+                        return drop(writeln!(io::stderr(), "rumormill-lock: {why}"));
+                    }
+                    _ => return,
+                }
+            }
         }))
     }
 }

@@ -16,6 +16,8 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::client::{REQUEST_TIMEOUT, RETRY_PAUSE, TRIES, path};
 use crate::clock::{Moment, WAKE_CHECK_INTERVAL};
 use crate::lease::Lease;
+use crate::old_server::POLL_INTERVAL;
+use crate::tickets::Ticket;
 use crate::{Client, ClientError, Standing};
 
 /// Maximum wait of one request in the queue. Then another request follows, perhaps to another server: the first one may
@@ -36,7 +38,7 @@ pub struct Session(pub(crate) Arc<SessionState>);
 /// State shared by a session and its locks.
 pub(crate) struct SessionState {
     pub(crate) client: Client,
-    id: String,
+    pub(crate) id: String,
     lease: Arc<watch::Sender<Lease>>,
     /// Keys that a task of this session holds, waits for or releases. The cell cannot distinguish two tasks of one
     /// session.
@@ -131,6 +133,10 @@ impl Session {
 }
 
 impl SessionState {
+    pub(crate) fn safe_for(&self) -> Duration {
+        self.lease.borrow().safe_for(Moment::now())
+    }
+
     pub(crate) fn standing(&self) -> Standing {
         self.lease.borrow().standing(Moment::now())
     }
@@ -159,7 +165,7 @@ impl SessionState {
         }))
     }
 
-    /// Acquires a lock and returns its fencing token.
+    /// Acquires a lock and returns its fencing token. The key keeps its value.
     ///
     /// Waits in the lock's queue for up to `max_wait`. If `max_wait` is zero, tries once without waiting. Returns
     /// `None` if other sessions still hold the lock, or if this session cancelled the wait by releasing the key.
@@ -172,34 +178,61 @@ impl SessionState {
         key: &str,
         mode: Mode,
         max_wait: Duration,
-        ticket: &str,
+        ticket: &mut Ticket,
     ) -> Result<Option<u64>, ClientError> {
         let began = Instant::now();
-        let mode = if mode == Mode::Read { "&mode=read" } else { "" };
-        // A long wait consists of several requests, which all carry the same ticket (request ID). If a release cancels
-        // the wait, the cell recognises later requests by that ticket and does not queue them again.
-        let query = format!("acquire={}{mode}&{ticket}", self.id);
+        let mode_name = if mode == Mode::Read { "read" } else { "keep" };
+        let mut may_be_queued = false;
         while self.standing() != Standing::Expired {
             let left = max_wait.saturating_sub(began.elapsed());
             let wait = if max_wait.is_zero() { String::new() } else { wait_query(left) };
-            let request = self.client.request("PUT", &path(key, &(query.clone() + &wait)), "")?;
+            // A long wait consists of several requests, which all carry the same ticket (request ID). If a release
+            // cancels the wait, the cell recognises later requests by that ticket and does not queue them again.
+            let query = format!("acquire={}&mode={mode_name}&{}{wait}", self.id, ticket.query());
+            let request = self.client.request("PUT", &path(key, &query), "")?;
             let within = left.min(WAIT_PART_MAX) + REQUEST_TIMEOUT / TRIES;
-            match self.client.servers.ask(&request, within).await {
-                Ok(reply) if reply.status == StatusCode::ACCEPTED => {}
-                Ok(reply) => return Ok(reply.expect()?.token),
-                Err(failure) if began.elapsed() >= max_wait.saturating_add(REQUEST_TIMEOUT) => {
-                    return Err(ClientError::Unanswered(failure.reason));
+            let reason = match self.client.servers.ask(&request, within).await {
+                Ok(reply) if reply.status == StatusCode::ACCEPTED => {
+                    may_be_queued = true;
+                    continue;
                 }
-                Err(_) => sleep(RETRY_PAUSE).await,
+                // A server of 0.1.9 refuses the mode. If the request has another fault, the next requests report it.
+                Ok(reply) if reply.status == StatusCode::BAD_REQUEST && mode == Mode::Write => {
+                    match self.try_lock_at_old_server(key, may_be_queued, ticket).await {
+                        Ok(None) if began.elapsed() < max_wait => {
+                            may_be_queued = false;
+                            sleep(POLL_INTERVAL).await;
+                            continue;
+                        }
+                        Err(ClientError::Unanswered(reason)) => reason,
+                        result => return result,
+                    }
+                }
+                Ok(reply) => return Ok(reply.expect()?.token),
+                Err(failure) => failure.reason,
+            };
+            if began.elapsed() >= max_wait.saturating_add(REQUEST_TIMEOUT) {
+                return Err(ClientError::Unanswered(reason));
             }
+            may_be_queued = true;
+            sleep(RETRY_PAUSE).await;
         }
         Err(ClientError::Expired)
     }
 
-    /// Releases a lock, or leaves its queue. Returns `false` if the session neither held nor awaited the lock.
-    pub(crate) async fn release(&self, key: &str, ticket: &str) -> Result<bool, ClientError> {
-        let query = format!("release={}&{ticket}", self.id);
-        Ok(self.client.change(key, &query, "").await?.is_true())
+    /// Releases a lock, or leaves its queue. The key keeps its value. Returns `false` if the session neither held nor
+    /// awaited the lock.
+    pub(crate) async fn release(
+        &self,
+        key: &str,
+        ticket: &mut Ticket,
+    ) -> Result<bool, ClientError> {
+        let query = format!("release={}&mode=keep&{}", self.id, ticket.query());
+        let reply = self.client.ask("PUT", &path(key, &query), "", REQUEST_TIMEOUT).await?;
+        if reply.status == StatusCode::BAD_REQUEST {
+            return self.release_at_old_server(key, ticket).await;
+        }
+        Ok(reply.expect()?.is_true())
     }
 }
 
