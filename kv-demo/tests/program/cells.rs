@@ -1,5 +1,7 @@
 //! Restarts of a cell's servers.
 
+mod forwarding;
+mod lock_values;
 mod one_cell;
 mod retries;
 

@@ -37,8 +37,8 @@ pub const AGENT: HeaderName = HeaderName::from_static("rumormill-node");
 /// Maximum number of connections in a [`Pool`].
 const POOLED_MAX: usize = 64;
 /// Maximum age at which a connection in a [`Pool`] is reused, however busy it is. Only a new handshake notices that a
-/// certificate has expired or an authority was removed. Also, a server closes an idle connection after a minute, and not
-/// every write that meets the closing can be repeated.
+/// certificate has expired, or that an authority or a gossip key was removed. Also, a server closes an idle connection
+/// after a minute, and not every write that meets the closing can be repeated.
 const POOLED_FOR: Duration = Duration::from_secs(30);
 
 /// Removes the headers that concern a single connection.
@@ -111,6 +111,7 @@ impl Upstream {
         if !requires_rules && let Ok(host) = HeaderValue::from_str(&self.addr.to_string()) {
             headers.insert(header::HOST, host);
         }
+        connector::declare_empty_body(&mut request);
         let mut response = self.sender.try_send_request(request).await.map_err(|mut error| {
             let unsent = error.take_message().map(Request::into_body);
             let error = error.into_error();
@@ -126,6 +127,17 @@ impl Upstream {
     }
 }
 
+/// The encryption of a connection to a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Transport {
+    /// HTTP in clear.
+    Plain,
+    /// HTTP in a [`NoiseStream`](crate::noise::NoiseStream).
+    Noise,
+    /// HTTPS.
+    Tls,
+}
+
 /// Connections that wait for their next request. Without reuse, each request would cost a handshake, and would keep one
 /// of the host's ports in `TIME_WAIT` for a minute.
 #[derive(Debug, Default)]
@@ -134,30 +146,30 @@ pub struct Pool(Mutex<Vec<Pooled>>);
 #[derive(Debug)]
 struct Pooled {
     upstream: Upstream,
-    has_tls: bool,
+    transport: Transport,
 }
 
 impl Pool {
     /// Takes the idle connection to a server that was used last.
-    pub fn take(&self, addr: SocketAddr, has_tls: bool) -> Option<Upstream> {
+    pub fn take(&self, addr: SocketAddr, transport: Transport) -> Option<Upstream> {
         let (mut pooled, now) = (self.lock(), Instant::now());
         pooled.retain(|it| {
             !it.upstream.sender.is_closed() && now < it.upstream.opened_at + POOLED_FOR
         });
         let fits = |it: &Pooled| {
-            it.upstream.addr == addr && it.has_tls == has_tls && it.upstream.is_ready()
+            it.upstream.addr == addr && it.transport == transport && it.upstream.is_ready()
         };
         let position = pooled.iter().rposition(fits)?;
         Some(pooled.remove(position).upstream)
     }
 
     /// Keeps a connection that has delivered the head of a response. The connection becomes idle with the end of the body.
-    pub fn put(&self, upstream: Upstream, has_tls: bool) {
+    pub fn put(&self, upstream: Upstream, transport: Transport) {
         let mut pooled = self.lock();
         if pooled.len() >= POOLED_MAX {
             pooled.remove(0);
         }
-        pooled.push(Pooled { upstream, has_tls });
+        pooled.push(Pooled { upstream, transport });
     }
 
     /// Closes the idle connections to a server.
@@ -186,10 +198,11 @@ mod tests {
         let mut upstream = Upstream::start(addr, stream).await.unwrap();
         upstream.sender.ready().await.unwrap();
         let pool = Pool::default();
-        pool.put(upstream, false);
-        let mut upstream = pool.take(addr, false).expect("a young connection is reused");
+        pool.put(upstream, Transport::Noise);
+        assert!(pool.take(addr, Transport::Plain).is_none(), "the encryption differs");
+        let mut upstream = pool.take(addr, Transport::Noise).expect("a young connection is reused");
         upstream.opened_at -= POOLED_FOR;
-        pool.put(upstream, false);
-        assert!(pool.take(addr, false).is_none());
+        pool.put(upstream, Transport::Noise);
+        assert!(pool.take(addr, Transport::Noise).is_none());
     }
 }

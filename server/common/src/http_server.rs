@@ -43,7 +43,8 @@ use tokio::time::{sleep, timeout};
 
 pub use self::client_certificate::PortTokens;
 use self::half_close::WatchedStream;
-use self::handshake::Security;
+pub use self::handshake::KeySource;
+use self::handshake::{Encryption, Security};
 use crate::connection_limit::{ConnectionLimiter, ConnectionSlot};
 use crate::guard::{OVER_TLS, PASSWORD_TIMEOUT};
 use crate::http_error::HttpError;
@@ -158,12 +159,26 @@ pub fn serve_with_tls(
     if tls.as_ref().is_some_and(HttpTls::requires_client_certificate) {
         routes = routes.layer(from_fn_with_state(tokens, client_certificate::require));
     }
-    Box::pin(serve_any(Box::new(listener), tls, limits, routes, Box::pin(closing)))
+    let encryption = tls.map_or(Encryption::None, Encryption::Tls);
+    Box::pin(serve_any(Box::new(listener), encryption, limits, routes, Box::pin(closing)))
+}
+
+/// Like [`serve_with_tls`] without TLS, but a client that has one of `keys` may encrypt its connection with a
+/// [`NoiseStream`](crate::noise::NoiseStream). The routes and the limits treat such a client like any other.
+pub fn serve_with_noise(
+    listener: impl Listener<Addr = SocketAddr>,
+    keys: KeySource,
+    limits: PortLimits,
+    routes: Router,
+    closing: impl Future<Output = ()> + Send + 'static,
+) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+    let encryption = Encryption::Noise(keys);
+    Box::pin(serve_any(Box::new(listener), encryption, limits, routes, Box::pin(closing)))
 }
 
 async fn serve_any(
     mut listener: Box<dyn AnyListener>,
-    tls: Option<HttpTls>,
+    encryption: Encryption,
     limits: PortLimits,
     routes: Router,
     mut closing: Pending<'static, ()>,
@@ -178,11 +193,11 @@ async fn serve_any(
             next = listener.next() => next,
             () = &mut closing => break,
         };
-        let tls = tls.clone();
+        let encryption = encryption.clone();
         if let Some(slot) = limiter.admit(from.ip()) {
             let (routes, shutdown) = (routes.clone(), shutdown.clone());
             tokio::spawn(async move {
-                let served = serve_client(stream, tls.as_ref(), from, routes, &slot, shutdown);
+                let served = serve_client(stream, &encryption, from, routes, &slot, shutdown);
                 tokio::select! {
                     biased;
                     () = slot.evicted() => {}
@@ -192,7 +207,7 @@ async fn serve_any(
             });
         } else if let Ok(permit) = Arc::clone(&refusals).try_acquire_owned() {
             tokio::spawn(async move {
-                let accepted = timeout(REFUSAL_TIMEOUT, handshake::accept(stream, tls.as_ref()));
+                let accepted = timeout(REFUSAL_TIMEOUT, handshake::accept(stream, &encryption));
                 if let Ok(Some((stream, _))) = accepted.await {
                     refuse(stream, too_many_clients()).await;
                 }
@@ -220,7 +235,7 @@ async fn login_timeout(slot: &ConnectionSlot) {
 /// Serves a connection until the client disconnects or the server shuts down.
 async fn serve_client(
     stream: Box<dyn AnyStream>,
-    tls: Option<&HttpTls>,
+    encryption: &Encryption,
     from: SocketAddr,
     routes: Router,
     slot: &Arc<ConnectionSlot>,
@@ -228,7 +243,7 @@ async fn serve_client(
 ) {
     let mut linger_shutdown = shutdown.clone();
     let accepted = tokio::select! {
-        accepted = handshake::accept(stream, tls) => accepted,
+        accepted = handshake::accept(stream, encryption) => accepted,
         _ = linger_shutdown.changed() => None,
     };
     let Some((mut stream, security)) = accepted else { return };

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use rumormill::{Member, Node};
 pub use rumormill_basics::cell_tags::{
-    DAMAGE, HEALTH, HTTP, LOST_CELL, PORT as CELL, ROTATES_KEYS, SERVED_CELL,
+    DAMAGE, HEALTH, HTTP, LOST_CELL, NOISE, PORT as CELL, ROTATES_KEYS, SERVED_CELL,
 };
 use rumormill_basics::cell_tags::{EXPECT, ID, IDLE, MAX_LEVEL, MEMORY, REDIS, SILENT, WAN_PORT};
 
@@ -21,7 +21,7 @@ pub const ELECTION: &str = "election";
 pub const RECOVERING: &str = "election-recovering";
 
 /// The tags by which Rumormill's own parts find each other. The status page has the same list, in `cards.js`.
-const INTERNAL_TAGS: [&str; 18] = [
+const INTERNAL_TAGS: [&str; 19] = [
     CHAT,
     "chat-end",
     "chat-order",
@@ -33,6 +33,7 @@ const INTERNAL_TAGS: [&str; 18] = [
     IDLE,
     MAX_LEVEL,
     MEMORY,
+    NOISE,
     SILENT,
     ELECTION,
     LOST_CELL,

@@ -21,13 +21,13 @@ fn read_message(stream: &mut BufReader<TcpStream>) -> Option<String> {
     Some(message)
 }
 
-fn connect(addr: SocketAddr) -> BufReader<TcpStream> {
+pub(super) fn connect(addr: SocketAddr) -> BufReader<TcpStream> {
     let stream = TcpStream::connect(addr).unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     BufReader::new(stream)
 }
 
-fn exchange(stream: &mut BufReader<TcpStream>, request: &str) -> String {
+pub(super) fn exchange(stream: &mut BufReader<TcpStream>, request: &str) -> String {
     stream.get_mut().write_all(request.as_bytes()).unwrap();
     read_message(stream).unwrap()
 }
@@ -37,22 +37,18 @@ fn format_request(line: &str, body: &str) -> String {
 }
 
 /// Returns the status and the body of the response.
-fn ask(addr: SocketAddr, line: &str, body: &str) -> (u16, String) {
+pub(super) fn ask(addr: SocketAddr, line: &str, body: &str) -> (u16, String) {
     let response = exchange(&mut connect(addr), &format_request(line, body));
     (response[9..12].parse().unwrap(), response.split_once("\r\n\r\n").unwrap().1.to_owned())
 }
 
-/// Starts a node that reaches the cell through `relay`. That function gets each request of the node, and returns the
-/// response, or `None` to close the connection instead.
-fn start_node(
-    dir: &Dir,
-    cell: &Cell,
+/// Starts a server that passes each request to `relay`. That function returns the response, or `None` to close the
+/// connection instead.
+pub(super) fn start_relay(
     relay: impl Fn(&str) -> Option<String> + Send + Sync + 'static,
-) -> Node {
-    wait_for("the server listens", || TcpStream::connect(cell.http).ok());
-    wait_for("the cell serves", || (ask(cell.http, "PUT /v1/kv/k", "").0 == 200).then_some(()));
+) -> SocketAddr {
     let (listener, relay) = (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::new(relay));
-    let node = Node::start(dir, "n", &["--cell", &listener.local_addr().unwrap().to_string()]);
+    let addr = listener.local_addr().unwrap();
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             let (mut stream, relay) = (BufReader::new(stream), Arc::clone(&relay));
@@ -63,7 +59,18 @@ fn start_node(
             });
         }
     });
-    node
+    addr
+}
+
+/// Starts a node that reaches the cell through a [relay](start_relay).
+fn start_node(
+    dir: &Dir,
+    cell: &Cell,
+    relay: impl Fn(&str) -> Option<String> + Send + Sync + 'static,
+) -> Node {
+    wait_for("the server listens", || TcpStream::connect(cell.http).ok());
+    wait_for("the cell serves", || (ask(cell.http, "PUT /v1/kv/k", "").0 == 200).then_some(()));
+    Node::start(dir, "n", &["--cell", &start_relay(relay).to_string()])
 }
 
 /// Returns a relay that loses the response to the first copy of each write, after calling `on_loss`.

@@ -68,7 +68,7 @@ use axum::serve::Listener;
 use bytes::Bytes;
 use rumormill_host::access::Access;
 use rumormill_host::blocking::WAIT_MAX;
-use rumormill_host::http_server::PortTokens;
+use rumormill_host::http_server::{KeySource, PortTokens};
 use rumormill_host::strangers::PortLimits;
 use rumormill_host::tls::HttpTls;
 use rumormill_host::{file_limit, http_server};
@@ -94,7 +94,7 @@ pub use self::routes::route_patterns;
 pub use self::sessions::SESSION_TTL_MIN;
 use crate::cell::request::{AwaitedChange, Freshness, RequestError, Topic};
 use crate::serve::wan_stream::WanListener;
-use crate::serve::{Datacenter, Handle, Server, Wan};
+use crate::serve::{Datacenter, Handle, Server, Wan, read_keys};
 
 /// Time allowed for pending responses when the port closes.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -301,7 +301,7 @@ pub fn serve_with(
         PortLimits::new(file_limit::Share::CELL_HTTP.files(), CLIENTS_MAX, requires_secret);
     let [wan_routes, routes] = [None, extra.local_routes].map(|local| routes(&api, local));
     let routes = tickets::report_log_position(routes, server, &api.datacenter);
-    let clients = PortSettings { tls: extra.tls, tokens, limits, routes };
+    let clients = PortSettings { tls: extra.tls, keys: key_source(server), tokens, limits, routes };
     let thread = std::thread::Builder::new().name("http".to_owned()).spawn(move || {
         runtime.block_on(async {
             let clients = serve_clients(listener, clients, closing.clone());
@@ -330,9 +330,17 @@ fn open_wan(
     Ok((DatacenterProxy::new(pool), listener))
 }
 
+/// Returns the source of the keys with which nodes encrypt their connections. Returns `None` for a server without keys.
+fn key_source(server: &Server) -> Option<KeySource> {
+    let cluster = server.cluster().clone();
+    if read_keys(&cluster).is_empty() { None } else { Some(Arc::new(move || read_keys(&cluster))) }
+}
+
 /// The guards and the routes of one listener.
 struct PortSettings {
     tls: Option<HttpTls>,
+    /// Keys for the connections of nodes. A port with TLS ignores them, so that nodes cannot bypass its certificates.
+    keys: Option<KeySource>,
     tokens: PortTokens,
     limits: PortLimits,
     routes: Router,
@@ -357,14 +365,15 @@ async fn serve_datacenters(
     let Some(listener) = listener else { return };
     // The listener has authenticated these connections, and limits their number.
     let limits = PortLimits { clients: CLIENTS_MAX, strangers: 0 };
-    let settings = PortSettings { tls: None, tokens: PortTokens::default(), limits, routes };
+    let settings =
+        PortSettings { tls: None, keys: None, tokens: PortTokens::default(), limits, routes };
     serve_listener(listener, settings, closing).await;
 }
 
 /// Serves the connections of a listener until the port closes.
 async fn serve_listener(
     listener: impl Listener<Addr = SocketAddr>,
-    PortSettings { tls, tokens, limits, routes }: PortSettings,
+    PortSettings { tls, keys, tokens, limits, routes }: PortSettings,
     mut closing: watch::Receiver<()>,
 ) {
     let closing = async move {
@@ -372,7 +381,11 @@ async fn serve_listener(
             core::future::pending::<()>().await;
         }
     };
-    http_server::serve_with_tls(listener, tls, tokens, limits, routes, closing).await;
+    let serving = match keys.filter(|_| tls.is_none()) {
+        Some(keys) => http_server::serve_with_noise(listener, keys, limits, routes, closing),
+        None => http_server::serve_with_tls(listener, tls, tokens, limits, routes, closing),
+    };
+    serving.await;
 }
 
 /// Waits until the server has stopped. The runtime then ends, which also closes the connections of waiting clients.

@@ -4,7 +4,7 @@ const ROWS_AT_FIRST = 10;
 const ROWS_PER_CLICK = 100;
 // Tags by which Rumormill's own parts find each other. `kv-demo members` has the same list, in `member_role.rs`.
 const INTERNAL_TAG =
-  /^(election(-recovering)?|chat(-end|-order)?|coord-(cell|damage|expect|health|http|idle|keys|level|lost-cell|memory|port|redis|silent))$/;
+  /^(election(-recovering)?|chat(-end|-order)?|coord-(cell|damage|expect|health|http|idle|keys|level|lost-cell|memory|noise|port|redis|silent))$/;
 // What each health of a cell's server means.
 const SERVER_STATES = {
   unreachable: "does not answer",

@@ -14,12 +14,6 @@
 //! Release 0.1.3 encrypts with another scheme, and sends random bytes as its greeting. Both sides refuse such a peer,
 //! and say in the log that the peer must be upgraded.
 
-// | module | content |
-// |---|---|
-// | `noise` | the handshake, the encryption of frames, and proofs of the gossip key |
-// | `primitives` | ring's algorithms for snow |
-mod noise;
-mod primitives;
 #[cfg(test)]
 mod tests;
 
@@ -29,6 +23,8 @@ use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use rumormill::Key;
+pub(super) use rumormill_host::noise::Frame;
+use rumormill_host::noise::{self, wrong_key};
 use rumormill_host::throttle::Throttle;
 use rumormill_tokio::Cluster;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader, BufWriter, copy, sink};
@@ -76,14 +72,13 @@ impl Purpose {
             Self::Wan => 16 << 10,
         }
     }
-}
 
-/// A message, or a part of a message.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct Frame {
-    pub(super) bytes: Vec<u8>,
-    /// Set if the message ends with this frame.
-    pub(super) is_last: bool,
+    const fn prologue(self) -> &'static [u8] {
+        match self {
+            Self::Cell => b"rumormill noise1 cell",
+            Self::Wan => b"rumormill noise1 wan",
+        }
+    }
 }
 
 /// The encryption of one connection.
@@ -116,14 +111,6 @@ fn encode_frame(body: &[u8], flags: u32) -> io::Result<Vec<u8>> {
     Ok([&(len | flags).to_be_bytes(), body].concat())
 }
 
-/// Returns the error for a peer that does not share a key with this server. Its kind is `PermissionDenied`.
-fn wrong_key() -> io::Error {
-    io::Error::new(
-        io::ErrorKind::PermissionDenied,
-        "the peer uses another encryption key: give all servers the same --encrypt-key-file",
-    )
-}
-
 /// Logs that the peer does not speak Noise, and returns the error for that. Its kind is `PermissionDenied`.
 fn refuse_without_noise(tcp: &TcpStream) -> io::Error {
     const REASON: &str = "the peer does not speak Noise: if it is a server of 0.1.3 or earlier, upgrade all servers to \
@@ -138,7 +125,7 @@ fn refuse_without_noise(tcp: &TcpStream) -> io::Error {
 }
 
 /// Returns the cluster's keys, with the primary key first.
-fn read_keys(cluster: &Cluster) -> Vec<Key> {
+pub(crate) fn read_keys(cluster: &Cluster) -> Vec<Key> {
     cluster.call(|node, _| node.keyring().keys().cloned().collect())
 }
 
@@ -164,7 +151,7 @@ impl Acceptor {
         let greeting = read_greeting(&mut tcp).await?;
         let keys = read_keys(&self.cluster);
         let protection = if greeting == NOISE_GREETING {
-            Protection::Noise(noise::respond(&mut tcp, self.purpose, &keys).await?)
+            Protection::Noise(noise::respond(&mut tcp, self.purpose.prologue(), &keys).await?)
         } else if keys.is_empty() {
             Protection::Plain
         } else if greeting == PLAIN_GREETING {
@@ -208,7 +195,7 @@ impl Channel {
             tcp.write_all(&PLAIN_GREETING).await?;
             return Ok(Self::new(tcp, cluster, purpose, Protection::Plain));
         };
-        let (initiator, first) = noise::Initiator::start(purpose, key)?;
+        let (initiator, first) = noise::Initiator::start(purpose.prologue(), key)?;
         tcp.write_all(&[&NOISE_GREETING[..], &first].concat()).await?;
         if !read_greeting(&mut tcp).await?.starts_with(SPEAKS_NOISE) {
             return Err(refuse_without_noise(&tcp));

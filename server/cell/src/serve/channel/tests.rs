@@ -128,7 +128,7 @@ async fn both_ends_rekey_at_the_same_frame() {
 async fn a_replayed_handshake_is_refused() {
     let acceptor = Acceptor::new(start_member(&[1]).await, Purpose::Cell);
     let (mut near, mut far) = sockets().await;
-    let (initiator, first) = noise::Initiator::start(Purpose::Cell, key(1)).unwrap();
+    let (initiator, first) = noise::Initiator::start(Purpose::Cell.prologue(), key(1)).unwrap();
     let mut recorded = [&NOISE_GREETING[..], &first].concat();
     near.write_all(&first).await.unwrap();
     // The listener is not polled after its answer, so the dialer's confirmation stays in the socket.
@@ -136,7 +136,7 @@ async fn a_replayed_handshake_is_refused() {
     tokio::select! {
         biased;
         session = initiator.finish(&mut near) => drop(session.unwrap()),
-        _ = noise::respond(&mut far, Purpose::Cell, &keys) => unreachable!(),
+        _ = noise::respond(&mut far, Purpose::Cell.prologue(), &keys) => unreachable!(),
     }
     drop(near);
     far.read_to_end(&mut recorded).await.unwrap();
@@ -145,7 +145,7 @@ async fn a_replayed_handshake_is_refused() {
     let (mut near, far) = sockets().await;
     near.write_all(&recorded).await.unwrap();
     let error = acceptor.accept(far).await.unwrap_err();
-    assert_eq!(error.to_string(), snow::Error::Decrypt.to_string());
+    assert_eq!(error.to_string(), "decrypt error");
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@
 //! except that a cell created by `kv-demo cell recover` replaces its predecessor.
 
 mod contact;
+mod encryption;
 mod tickets;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +22,7 @@ use thiserror::Error;
 use tokio::time::Instant;
 
 use self::contact::Contact;
+use self::encryption::NoiseServers;
 pub(crate) use self::tickets::IssuedTicket;
 use self::tickets::Tickets;
 use crate::node::named_cell::NamedAddr;
@@ -82,6 +84,7 @@ pub(crate) struct CellChoice {
     state: Mutex<ChoiceState>,
     pub(crate) contact: Contact,
     pub(crate) tickets: Tickets,
+    pub(crate) noise_servers: NoiseServers,
 }
 
 /// Data for finding a server.
@@ -91,6 +94,8 @@ pub(crate) struct CellAccess {
     /// True if the members are authenticated: all have the gossip keys, or run on this machine. Only then may a member
     /// get a client's token.
     pub(crate) is_authenticated: bool,
+    /// Whether this node has a gossip key, with which it can encrypt its connections to the servers.
+    pub(crate) has_key: bool,
 }
 
 /// Error if no server is available; a line that names the fix.
@@ -225,7 +230,8 @@ impl CellChoice {
 
 impl CellAccess {
     pub(crate) fn new(choice: &Arc<CellChoice>, node: &Node) -> Self {
-        Self { choice: Arc::clone(choice), is_authenticated: is_authenticated(node) }
+        let has_key = !node.keyring().is_empty();
+        Self { choice: Arc::clone(choice), is_authenticated: is_authenticated(node), has_key }
     }
 
     /// Removes the addresses at which gossip shows a server of another cell than the chosen one.
@@ -377,7 +383,7 @@ mod tests {
     }
 
     fn access(is_authenticated: bool) -> CellAccess {
-        CellAccess { choice: Arc::default(), is_authenticated }
+        CellAccess { choice: Arc::default(), is_authenticated, has_key: false }
     }
 
     fn addr(port: u16) -> SocketAddr {

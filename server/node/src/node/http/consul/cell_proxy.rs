@@ -12,10 +12,10 @@
 //! A blocking query moves to another server when its server stops, however long the query has waited by then. Consul's
 //! clients give up a lock at the first error of such a query, so a rolling restart of the servers must cause none.
 
+mod connection;
 mod identity;
 mod retry;
 
-use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
@@ -28,20 +28,17 @@ use axum::response::Response;
 use http_body_util::{BodyExt as _, Limited};
 use kv_config::diagnosis::OTHER_CELL;
 use rumormill_host::blocking::{BlockingParams, WAIT_MAX};
-use rumormill_host::forward::{AGENT, Pool, RULES_REQUIRED, SendError, Upstream};
+use rumormill_host::forward::{AGENT, RULES_REQUIRED, SendError, Transport, Upstream};
 use rumormill_host::guard::{
     CONSUL_TOKEN, WRONG_PASSWORD_DELAY, client_addr, is_asked_by_address, is_cross_site,
     on_wrong_password,
 };
 use rumormill_host::query::{QueryParams, replace_param};
 use rumormill_host::refusal_code::RefusalCode;
-use rumormill_host::socket;
 use rumormill_host::tickets::LogPosition;
-use rumormill_lock::Tls;
-use rumormill_lock::tls::explain_failure;
-use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
+use self::connection::{CellServer, ConnectError};
 use self::retry::{Retry, WriteVerdict};
 use crate::node::directory::cells::{
     CellAccess, CellChoice, NoServerError, ServerStatus, is_announced, servers_with_tls,
@@ -98,6 +95,9 @@ pub(super) async fn forward(
         (CellAccess::new(snapshot.cells, snapshot.node), agent)
     });
     let (access, agent) = read.await?;
+    if access.has_key {
+        access.choice.noise_servers.await_catalog(&state.catalog).await;
+    }
     match ForwardedRequest::new(head, body, agent).await?.send_to_cell(state, &access).await {
         Err(refusal) if needs_none && refusal.status == StatusCode::INTERNAL_SERVER_ERROR => {
             Ok(rumormill_host::consul::json(&serde_json::json!("")))
@@ -160,23 +160,25 @@ async fn servers<'a>(
         HttpError::new(status, why.to_string()).with_refusal_code(code)
     })?;
     let with_tls = servers_with_tls(&catalog, &state.name);
+    let with_noise = access.choice.noise_servers.select(&catalog, &state.name, &addrs);
     let server = |addr: SocketAddr| {
-        let has_tls = state.tls.cell_requires_tls || with_tls.contains(&addr);
-        let given = named.iter().find(|named| named.addr == addr);
-        let host = || given.map_or_else(|| addr.ip().to_string(), |given| given.host.to_owned());
-        let is_member = given.is_none() || is_announced(&catalog, &state.name, addr);
-        CellServer {
-            addr,
-            tls: has_tls.then(|| (&state.tls.cell, host())),
-            is_member,
-            must_identify: is_list,
-            pool: &state.upstreams,
-        }
+        let transport = if state.tls.cell_requires_tls || with_tls.contains(&addr) {
+            Transport::Tls
+        } else if access.has_key && with_noise.contains(&addr) {
+            Transport::Noise
+        } else {
+            Transport::Plain
+        };
+        let host = named.iter().find(|named| named.addr == addr).map(|named| named.host);
+        let is_member = host.is_none() || is_announced(&catalog, &state.name, addr);
+        CellServer { state, addr, transport, host, is_member, must_identify: is_list }
     };
     let mut servers: Vec<_> = addrs.into_iter().map(server).collect();
     // A client that has sent its token over TLS trusts that the token does not cross the network in clear.
     if has_token && state.tls.port.is_some() && !servers.is_empty() {
-        servers.retain(|it| it.tls.is_some() || it.addr.ip().to_canonical().is_loopback());
+        servers.retain(|it| {
+            it.transport == Transport::Tls || it.addr.ip().to_canonical().is_loopback()
+        });
         if servers.is_empty() {
             return Err(HttpError::internal(
                 "a token that came over TLS is not forwarded without TLS: start the cell's servers with --http-tls-cert, \
@@ -186,65 +188,6 @@ async fn servers<'a>(
         }
     }
     Ok(servers)
-}
-
-/// A server of the cell, and the way to connect to it.
-struct CellServer<'a> {
-    addr: SocketAddr,
-    /// The TLS settings, and the host that the server's certificate must name. `None`: no TLS.
-    tls: Option<(&'a Tls, String)>,
-    /// Whether the server is in this node's gossip cluster, and so knows whether this node is alive.
-    is_member: bool,
-    /// Whether the server must tell its cell on each new connection, because `--cell` lists several servers.
-    must_identify: bool,
-    pool: &'a Pool,
-}
-
-/// Reason why a connection cannot be opened, in one line.
-enum ConnectError {
-    /// TLS has failed for a reason that no retry repairs.
-    Tls(String),
-    /// The server belongs to another cell than the chosen one.
-    OtherCell,
-    Other(String),
-}
-
-impl From<io::Error> for ConnectError {
-    fn from(error: io::Error) -> Self {
-        explain_failure(&error).map_or_else(|| Self::Other(error.to_string()), Self::Tls)
-    }
-}
-
-impl CellServer<'_> {
-    /// Sends a request, and keeps the connection for another request.
-    async fn send(
-        &self,
-        mut upstream: Upstream,
-        head: &Parts,
-        body: Body,
-    ) -> Result<Response, SendError> {
-        let response = upstream.send(head, body).await?;
-        self.pool.put(upstream, self.tls.is_some());
-        Ok(response)
-    }
-
-    /// Opens a connection.
-    async fn connect(&self) -> Result<Upstream, ConnectError> {
-        let stream = TcpStream::connect(self.addr).await?;
-        // The connection may be idle for minutes: a blocking query returns only when a key changes.
-        socket::set_client_options(&stream);
-        // A request or its body must not wait for the acknowledgement of what was sent before.
-        stream.set_nodelay(true)?;
-        let started = match &self.tls {
-            Some((tls, host)) => {
-                // Boxed, the large state of a handshake takes no room in requests that wait.
-                let stream = Box::new(Box::pin(tls.connect(host, stream)).await?);
-                Upstream::start(self.addr, stream).await
-            }
-            None => Upstream::start(self.addr, stream).await,
-        };
-        started.map_err(ConnectError::Other)
-    }
 }
 
 /// Outcome of a request at one server.
@@ -352,15 +295,16 @@ impl ForwardedRequest {
         let contact = &access.choice.contact;
         let mut unable = None;
         loop {
-            let servers = servers(state, access, self.has_token()).await?;
+            let mut listed = servers(state, access, self.has_token()).await?;
             let mut why = "none of its servers is there".to_owned();
             let (mut unable_servers, mut tls_failures, mut strangers) = (0, 0, 0);
-            if servers.is_empty() {
+            if listed.is_empty() {
                 contact.note_failure(Instant::now(), self.served_at);
-                require_contact(state, access, &servers).await?;
+                require_contact(state, access, &listed).await?;
             }
-            for target in &servers {
-                require_contact(state, access, &servers).await?;
+            let mut tried = Vec::new();
+            while let Some(target) = listed.iter().find(|it| !tried.contains(&it.addr)) {
+                require_contact(state, access, &listed).await?;
                 let server = target.addr;
                 match self.try_server(target, &access.choice).await {
                     Attempt::Answered(answer) => return Ok(answer),
@@ -386,24 +330,27 @@ impl ForwardedRequest {
                         return Err(HttpError::internal(why));
                     }
                 }
+                tried.push(server);
+                // An attempt may take seconds. If the servers have moved meanwhile, each old address would take as long.
+                listed = servers(state, access, self.has_token()).await?;
             }
             // The first server may have held a write for long, and the other servers still need time for an election.
             let since = self.doubted_at.map_or(self.served_at, |at| at.max(self.served_at));
             let is_late = since.elapsed() >= RETRY_FOR;
-            let are_all_unable = unable_servers == servers.len();
+            let are_all_unable = unable_servers == tried.len();
             if let Some(answer) = unable.take_if(|it| self.is_final(it, is_late, are_all_unable)) {
                 return Ok(answer);
             }
             // A blocking query may run for minutes yet, and must not end with this round's error.
             unable = unable.filter(|_| !self.retry.is_read());
-            if tls_failures > 0 && tls_failures == servers.len() {
+            if tls_failures > 0 && tls_failures == tried.len() {
                 // Another status than 500 keeps clients from retrying, and from taking this for a cell without a leader.
                 let why = format!(
                     "the node cannot connect to its cell, so correct the flags of either: {why}"
                 );
                 return Err(HttpError::new(StatusCode::BAD_GATEWAY, why));
             }
-            if self.is_status || is_late || strangers > 0 && strangers == servers.len() {
+            if self.is_status || is_late || strangers > 0 && strangers == tried.len() {
                 return Err(HttpError::internal(format!("no server of the cell serves: {why}")));
             }
             sleep(RETRY_PAUSE).await;
@@ -472,7 +419,7 @@ impl ForwardedRequest {
         target: &CellServer<'_>,
         choice: &CellChoice,
     ) -> Result<Upstream, Attempt> {
-        if let Some(upstream) = target.pool.take(target.addr, target.tls.is_some()) {
+        if let Some(upstream) = target.state.upstreams.take(target.addr, target.transport) {
             return Ok(upstream);
         }
         let mut upstream = match timeout(CONNECT_TIMEOUT, target.connect()).await {
@@ -638,12 +585,12 @@ async fn require_contact(
 /// Finds out whether a server is reachable. The probe outlives the request that has started it, because a distant server
 /// needs longer than [`PROBE_WAIT`] to respond. It carries no token, as any response will do.
 fn spawn_probe(state: &HttpState, access: &CellAccess, server: &CellServer<'_>) {
-    let (addr, host) = (server.addr, server.tls.as_ref().map(|(_, host)| host.clone()));
-    let (tls, pool) = (Arc::clone(&state.tls), Arc::clone(&state.upstreams));
-    let choice = Arc::clone(&access.choice);
+    let (addr, transport, host) = (server.addr, server.transport, server.host.map(str::to_owned));
+    let (state, choice) = (state.clone(), Arc::clone(&access.choice));
     tokio::spawn(timeout(CHECK_TIMEOUT, async move {
-        let tls = host.map(|host| (&tls.cell, host));
-        let server = CellServer { addr, tls, is_member: false, must_identify: false, pool: &pool };
+        let (state, host) = (&state, host.as_deref());
+        let server =
+            CellServer { state, addr, transport, host, is_member: false, must_identify: false };
         let (mut head, ()) = Request::new(()).into_parts();
         head.uri = Uri::from_static("/healthz");
         // A failure of TLS counts as a response, so that the next request reports that failure.
@@ -713,7 +660,7 @@ async fn check_server(
         Some(_) => (ServerStatus::Serving, None),
     };
     if status == ServerStatus::Unresponsive {
-        server.pool.forget(server.addr);
+        server.state.upstreams.forget(server.addr);
     }
     choice.note_status(server.addr, status);
     Ok((status, refusal))

@@ -66,7 +66,7 @@ pub(super) async fn check_cell(
         match choice.match_or_choose(cell, tags[LOST_CELL].as_str()) {
             CellMatch::Same => {}
             // The idle connections lead to servers of the lost cell.
-            CellMatch::Successor => server.pool.clear(),
+            CellMatch::Successor => server.state.upstreams.clear(),
             CellMatch::Other => return Err(ConnectError::OtherCell),
         }
         upstream.wait_until_idle().await;

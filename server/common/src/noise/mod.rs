@@ -7,34 +7,41 @@
 //! Noise's specification. B keeps the connection as long as A's latest proof fits a key in B's keyring. B proves its keys
 //! to A in the same way.
 //!
-//! The plaintext of each transport message ends with one byte that gives its kind.
+//! The plaintext of each transport message ends with one byte that gives its kind. A [`NoiseStream`] is the exception: it
+//! carries only data after the handshake, so its messages have no kind.
+
+// | module | content |
+// |---|---|
+// | `primitives` | ring's algorithms for snow |
+// | `stream` | an encrypted byte stream, on which a node forwards HTTP requests to a cell |
+mod primitives;
+mod stream;
 
 use std::io;
 
 use ring::{hkdf, hmac};
 use rumormill::Key;
 use snow::{Builder, HandshakeState, TransportState};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-use super::primitives::Primitives;
-use super::{Frame, Purpose, wrong_key};
+use self::primitives::Primitives;
+pub use self::stream::{FIRST_BYTE, NoiseStream};
 
 /// Noise's name for the handshake pattern and the algorithms.
-pub(super) const PROTOCOL: &str = "Noise_NNpsk0_25519_AESGCM_SHA256";
+pub const PROTOCOL: &str = "Noise_NNpsk0_25519_AESGCM_SHA256";
 /// Length of an authentication tag in bytes.
 const TAG_LEN: usize = 16;
 /// Length of either handshake message in bytes: an ephemeral public key, and the tag of an empty payload.
-pub(super) const HANDSHAKE_LEN: usize = 32 + TAG_LEN;
+pub const HANDSHAKE_LEN: usize = 32 + TAG_LEN;
 /// Length of a proof in bytes.
 const PROOF_LEN: usize = 32;
 /// Length of an encrypted proof in bytes.
 const SEALED_PROOF_LEN: usize = PROOF_LEN + 1 + TAG_LEN;
 /// Maximum length of a frame's data in bytes. A Noise message has at most 65 535 bytes, with the kind and the tag.
-pub(super) const TEXT_MAX: usize = 65_535 - 1 - TAG_LEN;
+pub const TEXT_MAX: usize = 65_535 - 1 - TAG_LEN;
 /// Number of messages after which a direction changes its key by Noise's `Rekey`. One key thus encrypts at most 4 GiB,
 /// far below the limits of AES-GCM, however long the connection lasts.
-pub(super) const REKEY_AFTER: u64 = 1 << 16;
+pub const REKEY_AFTER: u64 = 1 << 16;
 
 /// Kind of a frame that ends a message.
 const LAST: u8 = 0;
@@ -42,6 +49,24 @@ const LAST: u8 = 0;
 const PARTIAL: u8 = 1;
 /// Kind of a frame with a proof.
 const PROOF: u8 = 2;
+
+/// A message, or a part of a message.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Frame {
+    /// The plaintext.
+    pub bytes: Vec<u8>,
+    /// Set if the message ends with this frame.
+    pub is_last: bool,
+}
+
+/// Returns the error for a peer that does not share a key with this member. Its kind is `PermissionDenied`.
+#[must_use]
+pub fn wrong_key() -> io::Error {
+    io::Error::new(
+        io::ErrorKind::PermissionDenied,
+        "the peer uses another encryption key: give all members the same --encrypt-key-file",
+    )
+}
 
 /// Derives 32 bytes for one use from a gossip key of any length, with HKDF (RFC 5869).
 fn derive_key(key: &Key, label: &[u8]) -> [u8; 32] {
@@ -61,11 +86,7 @@ fn proof_key(key: &Key, is_dialer: bool) -> hmac::Key {
     hmac::Key::new(hmac::HMAC_SHA256, &derive_key(key, label))
 }
 
-fn start_handshake(purpose: Purpose, key: &Key, is_dialer: bool) -> io::Result<HandshakeState> {
-    let prologue: &[u8] = match purpose {
-        Purpose::Cell => b"rumormill noise1 cell",
-        Purpose::Wan => b"rumormill noise1 wan",
-    };
+fn start_handshake(prologue: &[u8], key: &Key, is_dialer: bool) -> io::Result<HandshakeState> {
     let psk = derive_key(key, b"pre-shared key");
     let build = || {
         let builder = Builder::with_resolver(PROTOCOL.parse()?, Box::new(Primitives));
@@ -83,21 +104,33 @@ fn write_handshake(handshake: &mut HandshakeState) -> io::Result<[u8; HANDSHAKE_
 
 /// The dialer's side of a handshake, while it waits for the second message.
 #[derive(Debug)]
-pub(super) struct Initiator {
+pub struct Initiator {
     handshake: Box<HandshakeState>,
     key: Key,
 }
 
 impl Initiator {
-    /// Begins a handshake, and returns the first message for the caller to send.
-    pub(super) fn start(purpose: Purpose, key: Key) -> io::Result<(Self, [u8; HANDSHAKE_LEN])> {
-        let mut handshake = Box::new(start_handshake(purpose, &key, true)?);
+    /// Begins a handshake, and returns the first message for the caller to send. The `prologue` names the kind of
+    /// traffic, and the handshake fails unless the listener has the same one.
+    ///
+    /// # Errors
+    ///
+    /// If the system provides no random numbers.
+    pub fn start(prologue: &[u8], key: Key) -> io::Result<(Self, [u8; HANDSHAKE_LEN])> {
+        let mut handshake = Box::new(start_handshake(prologue, &key, true)?);
         let first = write_handshake(&mut handshake)?;
         Ok((Self { handshake, key }, first))
     }
 
     /// Reads the second message, and sends the first frame, for which the listener waits.
-    pub(super) async fn finish(mut self, tcp: &mut TcpStream) -> io::Result<Box<Session>> {
+    ///
+    /// # Errors
+    ///
+    /// [`wrong_key`], or an error of the connection.
+    pub async fn finish(
+        mut self,
+        tcp: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    ) -> io::Result<Box<Session>> {
         let mut second = [0; HANDSHAKE_LEN];
         // A listener that lacks the key closes the connection without an answer.
         tcp.read_exact(&mut second).await.map_err(|error| match error.kind() {
@@ -112,14 +145,18 @@ impl Initiator {
 }
 
 /// Performs the listener's side of a handshake, with whichever of `keys` the dialer uses. Reads a fixed number of bytes.
-pub(super) async fn respond(
-    tcp: &mut TcpStream,
-    purpose: Purpose,
+///
+/// # Errors
+///
+/// [`wrong_key`], or an error of the connection.
+pub async fn respond(
+    tcp: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    prologue: &[u8],
     keys: &[Key],
 ) -> io::Result<Box<Session>> {
     let mut first = [0; HANDSHAKE_LEN];
     tcp.read_exact(&mut first).await?;
-    let (mut session, second) = answer_first_message(&first, purpose, keys)?;
+    let (mut session, second) = answer_first_message(&first, prologue, keys)?;
     tcp.write_all(&second).await?;
     // Anybody can replay a first message. Only a transport message shows that the dialer has the ephemeral key.
     let mut confirmation = [0; SEALED_PROOF_LEN];
@@ -134,11 +171,11 @@ pub(super) async fn respond(
 /// because the Diffie-Hellman exchange comes later.
 fn answer_first_message(
     first: &[u8],
-    purpose: Purpose,
+    prologue: &[u8],
     keys: &[Key],
 ) -> io::Result<(Box<Session>, [u8; HANDSHAKE_LEN])> {
     for key in keys {
-        let mut handshake = start_handshake(purpose, key, false)?;
+        let mut handshake = start_handshake(prologue, key, false)?;
         if handshake.read_message(first, &mut []).is_ok() {
             let second = write_handshake(&mut handshake)?;
             return Ok((Session::new(handshake, key)?, second));
@@ -149,7 +186,7 @@ fn answer_first_message(
 
 /// Both directions of a connection after the handshake.
 #[derive(Debug)]
-pub(super) struct Session {
+pub struct Session {
     transport: TransportState,
     /// Identifies this connection in proofs, so that a proof is worthless on any other connection.
     handshake_hash: Vec<u8>,
@@ -172,16 +209,26 @@ impl Session {
     }
 
     /// Encrypts the next frame, which has at most [`TEXT_MAX`] bytes.
-    pub(super) fn seal(&mut self, text: &[u8], is_last: bool) -> io::Result<Vec<u8>> {
+    ///
+    /// # Errors
+    ///
+    /// If the text is longer.
+    pub fn seal(&mut self, text: &[u8], is_last: bool) -> io::Result<Vec<u8>> {
         self.encrypt(text, if is_last { LAST } else { PARTIAL })
     }
 
-    pub(super) fn has_proven(&self, key: &Key) -> bool {
+    /// Returns whether `key` is the key that this side has proven last.
+    #[must_use]
+    pub fn has_proven(&self, key: &Key) -> bool {
         self.proven_key == *key
     }
 
     /// Encrypts a proof of `key` as the next frame.
-    pub(super) fn seal_proof(&mut self, key: &Key) -> io::Result<Vec<u8>> {
+    ///
+    /// # Errors
+    ///
+    /// If the connection has used up its nonces.
+    pub fn seal_proof(&mut self, key: &Key) -> io::Result<Vec<u8>> {
         self.proven_key = key.clone();
         let proof =
             hmac::sign(&proof_key(key, self.transport.is_initiator()), &self.handshake_hash);
@@ -191,20 +238,36 @@ impl Session {
     fn encrypt(&mut self, text: &[u8], kind: u8) -> io::Result<Vec<u8>> {
         let payload = [text, &[kind]].concat();
         let mut sealed = vec![0; payload.len() + TAG_LEN];
-        self.transport.write_message(&payload, &mut sealed).map_err(io::Error::other)?;
-        if self.transport.sending_nonce().is_multiple_of(REKEY_AFTER) {
-            self.transport.rekey_outgoing();
-        }
+        self.write_message(&payload, &mut sealed)?;
         Ok(sealed)
     }
 
-    /// Decrypts the next frame. Returns `None` for a proof, which the session keeps.
-    pub(super) fn open(&mut self, sealed: &[u8]) -> io::Result<Option<Frame>> {
-        let mut bytes = vec![0; sealed.len()];
-        let len = self.transport.read_message(sealed, &mut bytes).map_err(io::Error::other)?;
+    /// Encrypts a transport message into `sealed`, and returns the message's length.
+    fn write_message(&mut self, payload: &[u8], sealed: &mut [u8]) -> io::Result<usize> {
+        let len = self.transport.write_message(payload, sealed).map_err(io::Error::other)?;
+        if self.transport.sending_nonce().is_multiple_of(REKEY_AFTER) {
+            self.transport.rekey_outgoing();
+        }
+        Ok(len)
+    }
+
+    /// Decrypts a transport message into `payload`, and returns the payload's length.
+    fn read_message(&mut self, sealed: &[u8], payload: &mut [u8]) -> io::Result<usize> {
+        let len = self.transport.read_message(sealed, payload).map_err(io::Error::other)?;
         if self.transport.receiving_nonce().is_multiple_of(REKEY_AFTER) {
             self.transport.rekey_incoming();
         }
+        Ok(len)
+    }
+
+    /// Decrypts the next frame. Returns `None` for a proof, which the session keeps.
+    ///
+    /// # Errors
+    ///
+    /// If the frame is forged, out of order, or of an unknown kind.
+    pub fn open(&mut self, sealed: &[u8]) -> io::Result<Option<Frame>> {
+        let mut bytes = vec![0; sealed.len()];
+        let len = self.read_message(sealed, &mut bytes)?;
         bytes.truncate(len);
         match bytes.pop() {
             Some(kind @ (LAST | PARTIAL)) => Ok(Some(Frame { bytes, is_last: kind == LAST })),
@@ -217,7 +280,8 @@ impl Session {
     }
 
     /// Returns whether the peer's latest proof fits one of `keys`.
-    pub(super) fn peer_has_one_of(&self, keys: &[Key]) -> bool {
+    #[must_use]
+    pub fn peer_has_one_of(&self, keys: &[Key]) -> bool {
         keys.iter().any(|key| {
             let key = proof_key(key, !self.transport.is_initiator());
             hmac::verify(&key, &self.handshake_hash, &self.peer_proof).is_ok()
