@@ -5,6 +5,7 @@ from harness import (
     Context,
     Host,
     connect,
+    connect_by_switch,
     expect,
     expect_cluster,
     main,
@@ -33,7 +34,7 @@ def seed_lists_its_bridge(context: Context) -> None:
 
 
 def borrowed_address(context: Context) -> None:
-    """A laptop that has moved starts at once, and gives up the name of an address that a VPN now lends to another."""
+    """A laptop that has moved waits for its VPN, and then gives up the name of an address that is now lent to another."""
     seed, laptop, colleague, router = make_hosts(context, 4)
     connect(seed, router, "eth0", "10.77.0.{}/24")
     seed.shell("ip route add default via 10.77.0.4")
@@ -55,11 +56,32 @@ def borrowed_address(context: Context) -> None:
     connect(router, laptop, "wlan0", "10.78.0.{}/24")
     laptop.shell("ip route add default via 10.78.0.4")
     laptop.start("--data-dir", laptop.data_dir, "--join", "10.77.0.1")
+    laptop.wait_for_log("waiting up to")
     laptop.expect_identity("10.78.0.2:7946", "10.78.0.2:7946")
-    expect("waiting up to" not in laptop.member.log(latest_run=True), "the laptop has waited for the VPN")
     expect_cluster(seed, laptop)
     start_at_home(colleague)
     expect_cluster(seed, laptop, colleague)
+
+
+def shipped_boxes(context: Context) -> None:
+    """Boxes keep the names of their tunnels at sites that lend them the same address, although the tunnels are late."""
+    hub, *boxes = make_hosts(context, 3)
+    connect_by_switch([hub, *boxes], "tun0", "10.77.0.{}/24")
+    hub.start("--name", "hub", "--advertise", "10.77.0.1")
+    for box in boxes:
+        box.add_dead_end("eth0", f"10.1.0.{box.number}/24")
+        box.shell("ip route add default via 10.1.0.254")
+        box.start("--data-dir", box.data_dir, "--join", "10.77.0.1")
+    expect_cluster(hub, *boxes)
+    for box in boxes:
+        box.member.stop()
+        box.shell("ip addr flush dev tun0; ip addr flush dev eth0")
+        box.shell("ip addr add 192.168.8.100/24 dev eth0; ip route add default via 192.168.8.1")
+        box.start("--data-dir", box.data_dir, "--join", "10.77.0.1")
+        box.wait_for_first_attempt()
+        box.shell(f"ip addr add 10.77.0.{box.number}/24 dev tun0")
+        expect_name(box, f"10.77.0.{box.number}:7946")
+    expect_cluster(hub, *boxes)
 
 
 def moved_server(context: Context) -> None:
@@ -144,9 +166,9 @@ def seed_behind_overlay(context: Context) -> None:
         expect_name(host, f"10.244.{host.number}.1:7946")
 
 
-def seed_lists_only_the_host(context: Context) -> None:
-    """Virtual machines get different names if each of them finds only itself under the seed's name at its start."""
-    one, two = virtual_machines(context)
+def list_only_the_host(context: Context, nat_subnet: str) -> None:
+    """Checks that two hosts with the same default address meet, although each finds only itself under the seed's name."""
+    one, two = virtual_machines(context, nat_subnet=nat_subnet)
     for host in one, two:
         set_host_names(context, "seed.example", f"10.77.0.{host.number}")
         host.start("--join", "seed.example")
@@ -155,10 +177,21 @@ def seed_lists_only_the_host(context: Context) -> None:
     expect_cluster(one, two)
 
 
+def seed_lists_only_the_host(context: Context) -> None:
+    """Virtual machines get different names if each of them finds only itself under the seed's name at its start."""
+    list_only_the_host(context, "10.0.2")
+
+
+def seed_lists_only_the_container(context: Context) -> None:
+    """Containers that find only themselves are named after their overlay, although their default address looks unique."""
+    list_only_the_host(context, "172.18.0")
+
+
 if __name__ == "__main__":
     main(
         seed_lists_its_bridge,
         borrowed_address,
+        shipped_boxes,
         moved_server,
         bridge_before_lease,
         late_seed_in_virtualbox,
@@ -167,4 +200,5 @@ if __name__ == "__main__":
         late_network_in_lima,
         seed_behind_overlay,
         seed_lists_only_the_host,
+        seed_lists_only_the_container,
     )
