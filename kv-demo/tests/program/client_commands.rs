@@ -221,8 +221,10 @@ impl Cluster {
             let code = output.status.code();
             let [printed, error] = texts(output);
             match (outcome, code) {
-                (NamesNode, Some(1)) if error.contains("--http 127.0.0.1:30500") => return Ok(()),
-                (Rejects(words), Some(1)) if error.contains(words) => return Ok(()),
+                (NamesNode, Some(1 | 69)) if error.contains("--http 127.0.0.1:30500") => {
+                    return Ok(());
+                }
+                (Rejects(words), Some(1 | 69)) if error.contains(words) => return Ok(()),
                 (Prints(_), Some(0)) => printed,
                 (Diagnoses, Some(0 | 1))
                     if !printed.is_empty() && !error.contains("not a node") =>
@@ -389,6 +391,7 @@ fn run_in_namespace(name: &str, script: &str) -> [String; 2] {
     // `unshare` ignores SIGTERM while it waits for its child.
     command.args(["--signal=KILL", "60", "unshare", "-rn", "--pid", "--fork", "--kill-child"]);
     command.args(["sh", "-c", script]).arg(binary().get_program()).env("KV_DEMO_IN_MEMORY", "true");
+    command.env("KV_DEMO_INSECURE", "gossip");
     texts(command.current_dir(dir.path()).output().unwrap())
 }
 

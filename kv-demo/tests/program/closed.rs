@@ -153,7 +153,7 @@ fn a_token_is_asked_of_local_clients_unless_the_operator_waives_that() {
         [("", 401), ("--insecure loopback", 200), ("--insecure loopback --require-token", 401)]
     {
         let node = Node::spawn(&dir, "a", &mut closed(&dir, &format!("{flags} {more}")));
-        assert_eq!([node.get("kv").0, node.get("healthz").0], [status, 200], "{more}");
+        assert_eq!([node.get("/kv").0, node.get("/healthz").0], [status, 200], "{more}");
     }
 }
 
@@ -175,7 +175,7 @@ fn the_check_of_a_server_refuses_what_its_start_refuses() {
         let checked = refusal(&mut closed(&dir, &format!("{line} --check")));
         let started = closed(&dir, &line).output().unwrap();
         assert!(
-            String::from_utf8_lossy(&started.stderr).ends_with(&checked),
+            String::from_utf8_lossy(&started.stderr).trim_end().ends_with(&checked),
             "{checked} {started:?}"
         );
     }

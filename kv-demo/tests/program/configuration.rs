@@ -69,7 +69,7 @@ fn both_prefixes_of_variables_work_under_both_names() {
     std::os::unix::fs::symlink(binary().get_program(), &link).unwrap();
     for (program, own) in [(link.as_os_str(), "RUMORMILL_"), (binary().get_program(), "KV_DEMO_")] {
         let mut node = Command::new(program);
-        node.args(["node", "--in-memory", "--check"])
+        node.args(["node", "--in-memory", "--insecure", "gossip", "--check"])
             .env("RUMORMILL_HTTP_TOKEN", "0123456789abcdef0123");
         node.envs([("KV_DEMO_LABEL", "loses"), ("RUMORMILL_LABEL", "wins")]);
         node.envs([("KV_DEMO_ZONE", "kept"), ("RUMORMILL_ZONE", ""), ("RUMORMILL_JION", "a")]);

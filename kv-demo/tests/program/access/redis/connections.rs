@@ -5,7 +5,7 @@ use std::io::Read as _;
 
 use super::super::{AccessFiles, TOKENS};
 use super::{Connection, PASSWORD, Server, audit_lines};
-use crate::common::{Dir, binary, refusal, wait_for};
+use crate::common::{Dir, binary, misuse, wait_for};
 
 fn check_authentication_and_audit(server: &Server) {
     let mut client = Connection::new(server.addr);
@@ -127,7 +127,7 @@ fn an_access_file_protects_a_port_as_a_password_does() {
     let dir = Dir::new("redis-protected");
     let mut check = binary();
     check.args(["node", "--check", "--resp", "0.0.0.0:6379"]);
-    assert!(refusal(&mut check).contains("--resp-password-file"));
+    assert!(misuse(&mut check).contains("--resp-password-file"));
     let output = check.args(AccessFiles::new(&dir).flags()).output().unwrap();
     assert!(String::from_utf8(output.stdout).unwrap().contains("Redis need a token"));
 }
