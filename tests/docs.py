@@ -28,7 +28,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
 
-from harness import skip, wait_until
+from harness import skip, use_secure_defaults, wait_until
 
 ROOT = Path(__file__).resolve().parents[1]
 PAGES = ["README.md", "SECURITY.md", "CHANGELOG.md", "CHANGELOG-ARCHIVE.md", *(str(page.relative_to(ROOT)) for page in sorted(ROOT.glob("docs/**/*.md")))]
@@ -60,7 +60,7 @@ ELSEWHERE = [
 
 # Page or section, pattern for its commands, and the reason.
 NOT_RUN = [
-    ("docs/how-to/deploying.md", r"^docker |^curl 'http://127.0.0.1:3050", "needs a Docker engine; deploy/test.sh runs the image without one"),
+    ("docs/how-to/deploying.md", r"^docker |^export KV_DEMO_KEYS|^curl 'http://127.0.0.1:3050", "needs a Docker engine; deploy/test.sh runs the image without one"),
     ("docs/how-to/deploying.md", r"^kubectl ", "needs Kubernetes; deploy/check.py gives the manifests' flags to the program"),
     ("docs/how-to/deploying.md", r"sudo |^journalctl", "changes this machine's systemd; deploy/check.py verifies the units"),
     ("docs/how-to/upgrading.md", r"^sudo systemctl|^until ", "restarts this machine's systemd units; tests/rolling.py and tests/cell_upgrade.py restart one by one"),
@@ -252,7 +252,7 @@ def walk(function):
     return function
 
 
-def start_seed(m, flags=""):
+def start_seed(m, flags="--insecure gossip"):
     """Starts the node that the pages call seed.example.org."""
     m.start(f"kv-demo node --dev --name seed --bind 192.0.2.9:7946 --http 127.0.0.1:30599 {flags}")
 
@@ -268,7 +268,9 @@ def read_sample(page, command):
 
 @walk
 def readme(m):
-    first, second, put, *reads = section("README.md#run-nodes-on-two-machines")
+    keygen, first, second, put, *reads = section("README.md#run-nodes-on-two-machines")
+    # Both nodes share one folder here, so the key needs no copy.
+    m.type([keygen], replace={" && scp .*": ""})
     m.type([first, put], replace={"--name one": "--name one --bind 192.0.2.1:7946"})
     m.type([second], replace={"kv-data": "kv-data-two", "$": " --bind 192.0.2.2:7946 --http 127.0.0.1:30502"})
     m.type(reads, shows={"kv get": "^green", "members": "one.*alive.*two.*alive"}, replace={"$": " --http 127.0.0.1:30502"})
@@ -330,14 +332,14 @@ def cells(m):
     m.start("kv-demo cell --name c --data-dir c --bind 127.0.0.1:7203 --http 127.0.0.1:8503")
     m.run("curl 'http://127.0.0.1:8503/v1/kv/color?raw'", "green")
 
-    m.start("kv-demo cell --expect 1 --data-dir kept")
+    m.start("kv-demo cell --expect 1 --data-dir kept --bind 127.0.0.1")
     m.type("how-to/cells.md#two-cells-by-accident", replace={"OTHER:8500": "127.0.0.1:8503"})
     m.run("curl 'http://127.0.0.1:8500/v1/kv/color?raw'", "green")
 
 
 @walk
 def cell_by_http(m):
-    m.start("kv-demo cell --expect 1 --data-dir a")
+    m.start("kv-demo cell --expect 1 --data-dir a --bind 127.0.0.1")
     m.run("curl -X PUT -d 1 http://127.0.0.1:8500/v1/kv/config/a", "true")
     m.type("reference/cell-http.md", shows={"?acquire": "true", "?release": "true"}, replace={"wait=60s": "wait=1s"})
 
@@ -345,7 +347,7 @@ def cell_by_http(m):
 @walk
 def datacentres(m):
     server, *clients = section("how-to/cells.md#several-datacentres")
-    m.run("(umask 077; kv-demo keygen > keys)")
+    m.run("kv-demo keygen > keys")
     m.write_script("backup.sh", "echo token $LOCK_TOKEN")
     m.type([server])
     m.start(
@@ -391,7 +393,7 @@ def keys(m):
     assert re.findall(r"\b[0-9a-f]{16}\b", m.run("kv-demo keys list")) == [new]
     m.stop()
 
-    start_seed(m, "--label production")
+    start_seed(m, "--encrypt-key-file cluster.keys --label production")
     m.type("how-to/encryption.md#name-the-cluster", replace=BESIDE_SEED)
     m.run("kv-demo members", "seed +.*alive")
     m.type("how-to/deploying.md#create-the-secrets")
@@ -429,6 +431,7 @@ def chat(m):
     port = re.search(r"--join \S+:(\d+)", m.type([ann], shows={"ann": r"--join \S+:\d+"}))[1]
     m.type([bob], shows={"bob": "ann"}, replace={"PORT": port})
     m.write_script("job", "echo done")
+    m.run("kv-demo keygen > keys")
     m.type([job], replace={"OWN-ADDRESS|FIRST-HOST": "192.0.2.1"})
     for host in ("192.0.2.2", "192.0.2.9"):
         m.type([job], replace={"OWN-ADDRESS": host, "FIRST-HOST": "192.0.2.1", "all.log": f"{host}.log"})
@@ -447,12 +450,13 @@ def services(m):
 
 @walk
 def operating(m):
+    m.run("kv-demo keygen > keys")
     m.type_each("how-to/nodes.md#run-a-node")
     m.type_each("how-to/nodes.md#behind-nat")
     m.type_each("how-to/nodes.md#say-what-runs-where")
     m.type_each("how-to/store.md#the-store")
     m.type_each("how-to/store.md#how-long-deletes-are-remembered")
-    m.run("kv-demo node --data-dir /var/lib/kv-demo &")
+    m.run("kv-demo node --data-dir /var/lib/kv-demo --encrypt-key-file keys &")
     m.run("curl 'http://127.0.0.1:30500/add?key=color&val=green'")
     m.type("how-to/store.md#back-up-the-store")
     m.stop()
@@ -477,8 +481,8 @@ def operating(m):
 @walk
 def members(m):
     start_seed(m)
-    m.start("kv-demo node --dev --name a --bind 192.0.2.1:7946 --tag role=web")
-    m.start("kv-demo node --dev --name c --bind 192.0.2.2:7946 --http 127.0.0.1:30502 --join 192.0.2.1")
+    m.start("kv-demo node --dev --name a --insecure gossip --bind 192.0.2.1:7946 --tag role=web")
+    m.start("kv-demo node --dev --name c --insecure gossip --bind 192.0.2.2:7946 --http 127.0.0.1:30502 --join 192.0.2.1")
     m.type("how-to/nodes.md#find-the-cluster")
     m.type("how-to/nodes.md#see-who-is-there", shows={"--watch": "seed", "--tag": "role=web", "doctor": "no problem"})
     m.write_script("reload-proxy", "echo $SERF_EVENT > event")
@@ -489,7 +493,7 @@ def members(m):
 @walk
 def troubleshooting(m):
     start_seed(m)
-    m.start("kv-demo node --dev --bind 192.0.2.1:7946 --join seed.example.org --resp 127.0.0.1:6379 --dns 127.0.0.1:8600")
+    m.start("kv-demo node --dev --insecure gossip --bind 192.0.2.1:7946 --join seed.example.org --resp 127.0.0.1:6379 --dns 127.0.0.1:8600")
     m.start("kv-demo cell --expect 1 --data-dir a --bind 127.0.0.1:7201 --resp 127.0.0.1:6380")
     m.type("how-to/troubleshooting.md", shows={"doctor": "no problem", "members": "seed", "status": "leads"})
     metrics = m.run("curl http://127.0.0.1:30500/metrics") + m.run("curl http://127.0.0.1:8500/metrics")
@@ -703,6 +707,7 @@ def main():
     parser.add_argument("--list", action="store_true", help="print each command that no walk runs, with its test or reason")
     parser.add_argument("--inside", help=argparse.SUPPRESS)
     args = parser.parse_args()
+    use_secure_defaults()
     if args.inside:
         return run_walk(args.only[0], args.inside)
 
