@@ -467,3 +467,23 @@ fn a_new_store_stays_incomplete_until_it_is_marked() {
     open(&folder, Fsync::No).unwrap().0.save_complete();
     assert!(open(&folder, Fsync::No).unwrap().0.was_complete);
 }
+
+#[test]
+#[cfg(unix)]
+fn the_writer_thread_confirms_only_a_file_that_still_exists() {
+    let folder = tempdir().unwrap();
+    let (on_synced, reports) = mpsc::channel();
+    let on_synced = move |number, error| _ = on_synced.send((number, error));
+    let (mut disk, _) = Disk::open(folder.path(), Fsync::No, on_synced).unwrap();
+    // Without the request, a change would wait for 30 s.
+    let next = || reports.recv_timeout(Duration::from_secs(20)).unwrap();
+    assert_eq!((disk.request_confirmation(), next()), (1, (1, None)));
+    let own = Origin { name: (*b"n").into(), generation: 1 };
+    let mut store = Store::new(own, Limits::default(), [1; 16]);
+    store.keep_changes();
+    store.set(Now { wall_ms: 1_000, steady_ms: 0 }, b"k", b"v", SetOptions::default()).unwrap();
+    disk.write(store.take_changes().unwrap());
+    assert_eq!((disk.request_confirmation(), next()), (3, (3, None)));
+    fs::remove_file(folder.path().join(FILE)).unwrap();
+    assert_eq!((disk.request_confirmation(), next()), (4, (3, Some(DELETED))));
+}

@@ -179,11 +179,12 @@ impl StoreDisk for MemoryDisk {
         u64::MAX
     }
 
-    // This disk delays no sync.
-    fn is_deleted(&self) -> bool {
-        false
+    // This disk cannot be deleted, so the sync of its last change is the confirmation.
+    fn request_confirmation(&mut self) -> u64 {
+        self.0.borrow().written
     }
 
+    // This disk delays no sync.
     fn flush(&self) {}
 
     fn save_idle_copy_id(&self, id: String) {
