@@ -5,10 +5,11 @@ use core::cmp::Ordering;
 use core::ops::Range;
 
 use bytes::Bytes;
-use kv_store::{CollectionKind, Content, Store};
+use kv_store::{CollectionKind, Content, Store, VALUE_LEN_MAX, WriteError};
 use rumormill_redis::data::{
     Collection, ElementValue, KeyStore, ORDERED_FIELDS_MAX, Type, merge_sketches,
 };
+use rumormill_redis::reply::Fault;
 
 /// All keys of a store.
 pub(super) struct StoredKeys<'a>(pub(super) &'a Store);
@@ -29,6 +30,13 @@ impl StoredElements<'_> {
 }
 
 impl KeyStore for StoredKeys<'_> {
+    fn check_text_len(&self, len: usize) -> Result<(), Fault> {
+        if len > VALUE_LEN_MAX {
+            return Err(WriteError::ValueTooLong { len }.to_string().into());
+        }
+        Ok(())
+    }
+
     fn text(&self, key: &[u8]) -> Option<(Bytes, u64)> {
         if let Some(text) = self.0.get(key) {
             return Some((text, self.0.expires(key).flatten().unwrap_or(0)));

@@ -206,8 +206,12 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Checks that there is memory for a string that grows by much more than the length of the command.
+    /// Checks that a string may grow to `new_len` bytes. Call this before the change, because an offset in a short command
+    /// can make the change allocate hundreds of megabytes.
     pub(super) fn check_growth(&self, len: usize, new_len: usize) -> Result<(), Fault> {
+        if let Some(store) = self.store {
+            store.check_text_len(new_len)?;
+        }
         let more = new_len.saturating_sub(len);
         let is_too_much =
             |max: usize| self.dataset.bytes().saturating_add(more) > max.saturating_add(max / 8);
@@ -465,11 +469,16 @@ impl Sample {
         call: &mut Call<'_>,
         all: &Elements<'_>,
     ) -> Result<Vec<(Bytes, ElementValue)>, Fault> {
-        let found = all.pick(&self.indices(call, all.len())?);
-        let mut len = ReplyLen::default();
-        for (name, value) in &found {
-            let value = if let ElementValue::Text(value) = value { value.len() } else { 0 };
-            len.add(name.len() + value)?;
+        // One large element may repeat millions of times, so the length is checked after each copy. Distinct elements take
+        // at most as much memory as the collection, and are faster to read in one pass.
+        let step = if matches!(self, Self::Repeating(_)) { 1 } else { usize::MAX };
+        let (mut found, mut len) = (Vec::new(), ReplyLen::default());
+        for indices in self.indices(call, all.len())?.chunks(step) {
+            for (name, value) in all.pick(indices) {
+                let value_len = if let ElementValue::Text(text) = &value { text.len() } else { 0 };
+                len.add(name.len() + value_len)?;
+                found.push((name, value));
+            }
         }
         Ok(found)
     }

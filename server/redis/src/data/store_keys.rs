@@ -16,6 +16,7 @@ use super::collection::{Collection, ElementValue, Elements};
 use super::dataset::Dataset;
 use super::value::{Type, Value};
 use super::write::{Change, Write};
+use crate::reply::Fault;
 
 /// Empty dataset to be cloned: faster than creating a dataset.
 static EMPTY: LazyLock<Dataset> = LazyLock::new(Dataset::default);
@@ -27,6 +28,15 @@ pub trait KeyStore {
 
     /// Hash, set or sorted set of a key without a string, and expiry time.
     fn collection(&self, key: &[u8]) -> Option<(Elements<'_>, u64)>;
+
+    /// Checks whether the store accepts a string of `len` bytes. Commands such as `SETBIT` ask before they build the string.
+    ///
+    /// # Errors
+    ///
+    /// The reply to the command, if the string is too long.
+    fn check_text_len(&self, _len: usize) -> Result<(), Fault> {
+        Ok(())
+    }
 }
 
 /// Keys of a store during the execution of a command or a script.
@@ -125,6 +135,10 @@ impl<'a> StoreKeys<'a> {
     fn changed<'d>(&'d self, draft: &'d Draft) -> DraftView<'d> {
         let base = draft.base.as_ref().and_then(|key| self.store.collection(key));
         DraftView { base: base.map(|(base, _)| base), draft }
+    }
+
+    pub(super) fn check_text_len(&self, len: usize) -> Result<(), Fault> {
+        self.store.check_text_len(len)
     }
 
     pub(super) const fn has_several_commands(&self) -> bool {

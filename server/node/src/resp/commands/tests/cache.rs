@@ -79,6 +79,29 @@ fn a_watched_key_that_is_created_and_deleted_aborts_the_transaction() {
     }
 }
 
+#[test]
+fn a_string_that_would_be_too_long_is_refused_before_it_is_built() {
+    let too_long = "-ERR the value has 400000001 bytes: use 1048576 at most";
+    let mut fixture = Fixture::cache();
+    for words in
+        ["SETBIT k 3200000000 1", "SETRANGE k 400000000 x", "BITFIELD k SET u8 3200000000 1"]
+    {
+        // Only a script can see whether the command has built the string.
+        let call = words.replace(' ', "', '");
+        let script = format!("EVAL \"redis.pcall('{call}') return redis.call('STRLEN', 'k')\" 0");
+        fixture.check(&[(words, too_long), (&script, ":0")]);
+    }
+    fixture.check(&[("SETRANGE k 1048575 x", ":1048576"), ("SETBIT k 8388607 1", ":0")]);
+}
+
+#[test]
+fn a_random_member_is_not_copied_beyond_the_length_of_a_reply() {
+    // Two million copies would take a terabyte.
+    let fill = "EVAL \"return redis.call('HSET', 'h', 'f', string.rep('x', 500000))\" 0";
+    let too_long = "-ERR the answer is too long: ask for less at a time";
+    Fixture::cache().check(&[(fill, ":1"), ("HRANDFIELD h -2000000 WITHVALUES", too_long)]);
+}
+
 const RATE_LIMIT_SCRIPT: &str = "\"local n = redis.call('INCR', KEYS[1]) \
     if n == 1 then redis.call('EXPIRE', KEYS[1], ARGV[1]) end return n\"";
 
