@@ -148,8 +148,8 @@ impl KeyFormat {
 
     /// Lists the names of the readable keys under the prefix.
     ///
-    /// Each name is truncated after the first separator that follows the prefix, like a directory name. Truncation can
-    /// produce duplicates, for which the iterator yields `None`.
+    /// Each name is truncated after the first separator that follows the prefix, like a directory name. Several
+    /// readable prefixes can lie in one directory, and the iterator yields `None` for such a duplicate.
     fn names<'a>(
         &'a self,
         state: &'a State,
@@ -161,20 +161,32 @@ impl KeyFormat {
             _ => &[],
         };
         let mut last = Bytes::new();
-        readable.iter().flat_map(|part| state.keys(part)).map(move |key| {
-            if separator.is_empty() {
-                return Some(key.clone());
-            }
-            let mut rest = key[prefix.len()..].windows(separator.len());
-            let end = rest.position(|part| part == separator);
-            let end = end.map_or(key.len(), |end| prefix.len() + end + separator.len());
-            let is_new = last != key[..end];
-            is_new.then(|| {
-                last = key.slice(..end);
-                last.clone()
+        let names = readable.iter().flat_map(move |part| {
+            let mut keys = state.keys_from(part);
+            core::iter::from_fn(move || {
+                let key = keys.next().filter(|key| key.starts_with(part))?;
+                let Some(directory) = directory_of(key, prefix.len(), separator) else {
+                    return Some(key.clone());
+                };
+                // Skip the other keys of the directory, which may be millions. The separator is UTF-8, so its last byte
+                // is below 255.
+                let mut behind = directory.to_vec();
+                *behind.last_mut()? += 1;
+                keys = state.keys_from(&behind);
+                Some(directory)
             })
-        })
+        });
+        names.map(move |name| (core::mem::replace(&mut last, name.clone()) != name).then_some(name))
     }
+}
+
+/// Returns the start of `key` up to and including the first `separator` behind the prefix, if there is one.
+fn directory_of(key: &Bytes, prefix_len: usize, separator: &[u8]) -> Option<Bytes> {
+    if separator.is_empty() {
+        return None;
+    }
+    let offset = key[prefix_len..].windows(separator.len()).position(|part| part == separator)?;
+    Some(key.slice(..prefix_len + offset + separator.len()))
 }
 
 fn too_long() -> HttpError {
@@ -282,7 +294,16 @@ impl KeyWrite {
             return Err(HttpError::bad_request(why));
         }
         let timeout = params.duration("wait-in-line")?.map(|timeout| timeout.min(WAIT_MAX));
-        if acquires.is_none() && (timeout.is_some() || params.has("mode")) {
+        // This is a mode instead of a parameter of its own, because servers of 0.1.9 refuse an unknown mode. They would
+        // ignore an unknown parameter, and erase the value.
+        let mode = params.text("mode")?;
+        let keeps_value = mode.as_deref() == Some("keep");
+        if keeps_value && (!value.is_empty() || params.has("flags")) {
+            let why = "?mode=keep does not write the key: send no value and no flags";
+            return Err(HttpError::bad_request(why));
+        }
+        let has_lock_mode = mode.is_some() && !(keeps_value && releases.is_some());
+        if acquires.is_none() && (timeout.is_some() || has_lock_mode) {
             return Err(HttpError::bad_request("?mode and ?wait-in-line need ?acquire=SESSION"));
         }
         let keeps_position = params.boolean("keep-place")? == Some(true);
@@ -290,21 +311,23 @@ impl KeyWrite {
             return Err(HttpError::bad_request("?keep-place needs ?wait-in-line=TIME"));
         }
         let step = if let Some(session) = acquires {
-            let (mode, stored) = match params.text("mode")?.as_deref() {
+            let (mode, stored) = match mode.as_deref() {
                 None | Some("write") => (LockMode::Write, Some(value)),
+                Some("keep") => (LockMode::Write, None),
                 Some("read") if value.is_empty() => (LockMode::Read, None),
                 Some("read") => {
                     return Err(HttpError::bad_request(
                         "a read lock cannot write the key: send no value",
                     ));
                 }
-                Some(_) => return Err(HttpError::bad_request("?mode is read or write")),
+                Some(_) => return Err(HttpError::bad_request("?mode is keep, read or write")),
             };
             let flags = flags.filter(|_| stored.is_some());
             let waits = timeout.is_some();
             Op::Acquire { key: key.clone(), session, mode, waits, value: stored, flags }
         } else if let Some(session) = releases {
-            Op::Release { key: key.clone(), session, value: Some(value), flags }
+            let (value, flags) = if keeps_value { (None, None) } else { (Some(value), flags) };
+            Op::Release { key: key.clone(), session, value, flags }
         } else {
             let condition = match params.optional_number("cas")? {
                 None => Condition::Always,
@@ -481,6 +504,8 @@ mod tests {
             (format!("acquire={ID}&cas=1"), "exclude"),
             (format!("acquire={ID}&ephemeral={ID}"), "Behavior"),
             ("mode=read".to_owned(), "acquire"),
+            ("mode=keep".to_owned(), "acquire"),
+            (format!("release={ID}&mode=keep&flags=1"), "no flags"),
             (format!("acquire={ID}&keep-place"), "wait-in-line"),
             (format!("acquire={ID}&mode=both"), "read or write"),
             ("flags=-1".to_owned(), "whole number"),
@@ -500,7 +525,7 @@ mod tests {
             condition: Condition::Always,
             owner: None,
         };
-        let command = Command::Txn(["a/1", "a/b/2", "a/b/3", "a/c", "b"].map(set).into());
+        let command = Command::Txn(["a/1", "a/b/2", "a/b/3", "a/c", "a0", "b"].map(set).into());
         state.apply(1, &Entry { ticket: None, command }, &mut Vec::new());
         let names = |prefix: &'static str, params: &str| {
             let (key, params) =
@@ -510,6 +535,15 @@ mod tests {
         };
         assert_eq!(names("a/", "keys"), ["a/1", "a/b/2", "a/b/3", "a/c"]);
         assert_eq!(names("a/", "keys&separator=/"), ["a/1", "a/b/", "a/c"]);
-        assert_eq!(names("", "keys&separator=/"), ["a/", "b"]);
+        assert_eq!(names("", "keys&separator=/"), ["a/", "a0", "b"]);
+        assert_eq!(names("a/", "keys&separator=b/"), ["a/1", "a/b/", "a/c"]);
+        let (format, root) = (KeyFormat::Names { separator: Some("/".into()) }, Bytes::new());
+        let examined = format.names(&state, &root, core::slice::from_ref(&root)).count();
+        assert_eq!(examined, 3, "only one key of each directory is read");
+        let readable = ["a/b/", "a/c", "b"].map(Bytes::from);
+        assert_eq!(
+            format.names(&state, &root, &readable).flatten().collect::<Vec<_>>(),
+            ["a/", "b"]
+        );
     }
 }

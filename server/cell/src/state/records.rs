@@ -110,6 +110,14 @@ impl State {
         self.with_prefix(prefix).map(|(key, _)| key)
     }
 
+    /// Returns the names of all keys from `first` on, in order.
+    pub(crate) fn keys_from<'a>(
+        &'a self,
+        first: &[u8],
+    ) -> impl Iterator<Item = &'a Bytes> + use<'a> {
+        self.nodes.iter_from(first).map(|(key, _)| key)
+    }
+
     /// Returns the index of the last change or deletion of any key with this prefix.
     ///
     /// The result is an upper bound, and may rise without a change when old tombstones are discarded. To detect a
