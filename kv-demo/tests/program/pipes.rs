@@ -85,10 +85,35 @@ fn a_refusal_that_nobody_reads_keeps_its_exit_code() {
     for (arguments, code) in [
         (&["experiment", "--churn", "5%/min"][..], 2),
         (&["report", "/nowhere"], 1),
-        (&["members", "--http", "127.0.0.1:1"], 1),
+        (&["members", "--http", "127.0.0.1:1"], 69),
     ] {
         let mut command = binary();
         command.args(arguments);
         assert_eq!(code_of(command, 0), Some(code), "{arguments:?}");
     }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_file_that_goes_to_standard_output_by_any_name_has_that_stream_to_itself() {
+    let dir = Dir::new("descriptors");
+    let cell = crate::common::Cell::start(&dir);
+    let out = dir.path().join("results");
+    let experiment = ["experiment", "--runtime", "sim", "--quick", "--out"];
+    assert!(binary().args(experiment).arg(&out).output().unwrap().status.success());
+    let run = |script: &str| {
+        let mut shell = Command::new("sh");
+        shell.args(["-ec", script]).arg(binary().get_program()).current_dir(dir.path());
+        let output = shell.env("KV_DEMO_ADDR", cell.http.to_string()).output().unwrap();
+        assert!(output.status.success(), "{script}: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let backup = run(r#""$0" kv put color green; "$0" cell backup -; ln -s /dev/fd/1 link"#);
+    let page = run(r#""$0" report results --html page.html >&2; cat page.html"#);
+    for name in ["/dev/stdout", "/dev/fd/1", "/proc/self/fd/1", "/dev/fd/3 3>&1", "link"] {
+        assert_eq!(run(&format!(r#""$0" cell backup {name}"#)), backup, "{name}");
+    }
+    assert!(run(r#""$0" report results --html /dev/fd/1"#) == page);
+    let appended = run(r#"echo first > log; "$0" cell backup /dev/fd/1 >> log; cat log"#);
+    assert_eq!(appended, format!("first\n{backup}"));
 }

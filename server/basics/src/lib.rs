@@ -6,6 +6,7 @@
 //! | module | content |
 //! |---|---|
 //! | [`cell_tags`] | names of the gossip tags of a cell's servers |
+//! | [`descriptor`] | paths that stand for an open file descriptor |
 //! | [`directory`] | durable changes of directories |
 //! | [`duration`] | durations in Go's format |
 //! | [`escape`] | escaping of untrusted text |
@@ -15,6 +16,7 @@
 //! | [`refusal_code`] | codes of HTTP errors |
 
 pub mod cell_tags;
+pub mod descriptor;
 pub mod directory;
 pub mod duration;
 pub mod escape;

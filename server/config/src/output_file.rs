@@ -13,6 +13,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+pub use rumormill_basics::descriptor::is_standard_output;
+use rumormill_basics::descriptor::{LINKS_MAX, is_descriptor, open_standard_output};
+
 /// The start and the end of the name of every temporary file. The name omits the target, so that backups with the date in
 /// their names also clean up after each other.
 const PREFIX: &str = ".rumormill-";
@@ -20,8 +23,6 @@ const SUFFIX: &str = ".unfinished";
 /// Time without a write after which a temporary file counts as abandoned if its lock proves nothing. Every download has
 /// timed out long before.
 const ABANDONED_AFTER: Duration = Duration::from_secs(3_600);
-/// Maximum length of a chain of symbolic links, as in Linux.
-const LINKS_MAX: usize = 40;
 
 /// The temporary files that this process is writing.
 static UNFINISHED: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
@@ -39,7 +40,8 @@ pub enum Readers {
     Default,
 }
 
-/// Replaces the file at `path`, or the file to which a symbolic link there points. A pipe or a device is written directly.
+/// Replaces the file at `path`, or the file to which a symbolic link there points. A pipe, a device or a descriptor such
+/// as `/dev/fd/3` is written directly.
 ///
 /// # Errors
 ///
@@ -49,6 +51,14 @@ pub fn replace(
     readers: Readers,
     write: impl FnOnce(&mut File) -> io::Result<()>,
 ) -> io::Result<()> {
+    if let Some(mut output) = open_standard_output(path) {
+        return write(&mut output);
+    }
+    // The caller reads through its descriptor, which would still lead to the old file after a rename.
+    if is_descriptor(path) && path.is_file() {
+        let mut file = File::options().write(true).truncate(true).open(path)?;
+        return write(&mut file).and_then(|()| file.sync_all());
+    }
     // Replacing a pipe or a device by a file would destroy it for all programs.
     if fs::metadata(path).is_ok_and(|it| !it.is_file() && !it.is_dir()) {
         return write(&mut File::options().write(true).open(path)?);
@@ -200,6 +210,16 @@ mod tests {
         replace(&path, Readers::Owner, first).unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"the first");
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn a_descriptor_gets_the_content_even_if_its_file_has_no_name() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = tempfile::tempfile_in(directory.path()).unwrap();
+        let path = PathBuf::from(format!("/dev/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&file)));
+        replace(&path, Readers::Owner, |file| file.write_all(b"a backup")).unwrap();
+        assert_eq!(io::read_to_string(file).unwrap(), "a backup");
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
     }
 
     #[test]

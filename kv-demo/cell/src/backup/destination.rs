@@ -9,11 +9,13 @@ use serde_json::json;
 
 use super::BackupError;
 
-/// Returns whether a path stands for standard input or output.
+/// Returns whether a path stands for standard output, as `-`, `/dev/stdout` and `/dev/fd/1` do.
 #[must_use]
 pub fn is_standard_stream(path: &Path) -> bool {
-    // Replacing `/dev/stdout` like a file would destroy that link for all programs.
-    path.as_os_str() == "-" || path.as_os_str() == "/dev/stdout"
+    // A minimal container may lack the link `/dev/stdout`, and must not get a file of that name.
+    path.as_os_str() == "-"
+        || path.as_os_str() == "/dev/stdout"
+        || output_file::is_standard_output(path)
 }
 
 /// Writes a backup. A file gets its name only when `write` has succeeded, so an earlier backup survives a failure.

@@ -72,6 +72,11 @@ pub(super) struct Page {
 }
 
 impl Page {
+    /// Returns whether the page goes to standard output, where the printed results would become part of it.
+    fn takes_standard_output(&self) -> bool {
+        kv_config::output_file::is_standard_output(&self.file)
+    }
+
     /// Prints the path of the written page, and opens the page if the user asked for that.
     pub(super) fn announce(&self) {
         // Printed on standard error, since a program may read the results from standard output.
@@ -102,7 +107,9 @@ pub(super) fn finish(results: &Results, format: OutputFormat, dir: &Path, page: 
     // Results are printed even if the page cannot be written, and the page is written even if the reader of
     // the results closes the pipe.
     let written = crate::page::write_page(dir, results, &page.file);
-    print_results(results, format, dir)?;
+    if !page.takes_standard_output() {
+        print_results(results, format, dir)?;
+    }
     written?;
     page.announce();
     Ok(())
@@ -130,7 +137,9 @@ pub(super) fn finish_comparison(
         OutputFormat::Table if detail == Detail::Brief => comparison.to_brief_text(table::width()),
         OutputFormat::Table => comparison.to_text(table::width()),
     };
-    io::stdout().lock().write_all(text.as_bytes())?;
+    if !page.takes_standard_output() {
+        io::stdout().lock().write_all(text.as_bytes())?;
+    }
     written?;
     page.announce();
     Ok(())

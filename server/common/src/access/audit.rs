@@ -199,7 +199,7 @@ impl AuditLog {
         std::thread::Builder::new().name("audit".to_owned()).spawn(move || writer.run())?;
         let strangers =
             Mutex::new(StrangerBudget { used: 0, refilled_at: Instant::now(), suppressed: 0 });
-        Ok(Self { format, is_stdout: path == Path::new(STDOUT), strangers, shared })
+        Ok(Self { format, is_stdout: is_stdout(path), strangers, shared })
     }
 
     pub(super) fn write(&self, record: &Record<'_>) {
@@ -262,8 +262,12 @@ impl Drop for AuditLog {
     }
 }
 
+fn is_stdout(path: &Path) -> bool {
+    path == Path::new(STDOUT) || rumormill_basics::descriptor::is_standard_output(path)
+}
+
 fn open_output(path: &Path) -> io::Result<Output> {
-    if path == Path::new(STDOUT) {
+    if is_stdout(path) {
         return Ok(Box::new(io::stdout()));
     }
     let mut options = OpenOptions::new();
