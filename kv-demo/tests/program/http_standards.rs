@@ -227,3 +227,45 @@ fn refusals_have_their_code_and_their_released_phrase() {
         assert!(reason.matches(None, &response), "{response}");
     }
 }
+
+#[test]
+fn no_route_performs_a_write_whose_condition_it_does_not_support() {
+    let dir = Dir::new("conditions");
+    let (cell, node) = start_cell_and_node(&dir);
+    let writes = [
+        (node.http, "PUT /kv/k"),
+        (node.http, "DELETE /kv/k"),
+        (node.http, "DELETE /kv?prefix=k"),
+        (node.http, "GET /add?key=k&val=new"),
+        (node.http, "POST /del?key=k"),
+        (node.http, "PUT /v1/kv/k"),
+        (node.http, "PUT /v1/agent/maintenance?enable=true"),
+        (cell.http, "PUT /v1/kv/k"),
+        (cell.http, "DELETE /v1/kv/k"),
+        (cell.http, "PUT /v1/session/create"),
+    ];
+    for condition in [
+        "if-none-match: *",
+        "if-match: \"other\"",
+        "if-unmodified-since: Sat, 29 Oct 1994 19:43:31 GMT",
+        "content-range: bytes 5-6/7",
+    ] {
+        let headers = format!("{condition}\r\nconnection: close\r\n");
+        let ask =
+            |addr, line| read_to_string(send(addr, &format_request(line, &headers, ""))).unwrap();
+        for (addr, line) in writes {
+            let response = ask(addr, line);
+            assert!(
+                status(&response) == 400 && response.contains("nothing was changed"),
+                "{line}: {response}"
+            );
+        }
+        assert_eq!(status(&ask(node.http, "GET /kv/k")), 200);
+    }
+    for line in ["PUT /kv/k?cas=0", "DELETE /kv/k?cas=7", "DELETE /kv/k?recurse"] {
+        assert_eq!(status(&request(node.http, line, "")), 400, "{line}");
+    }
+    for line in ["GET /kv/k", "GET /v1/kv/k?raw"] {
+        assert!(request(node.http, line, "").ends_with("\r\n\r\nv"), "{line}");
+    }
+}

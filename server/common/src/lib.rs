@@ -11,9 +11,12 @@
 //! | [`page`], [`metrics`] | the status page; metrics for Prometheus |
 //! | [`address_hints`] | metrics about a guessed address |
 //! | [`query`] | query parameters |
+//! | [`precondition`] | refusal of writes with conditional headers |
+//! | [`script_timer`] | time limit of Lua scripts |
 //! | [`http_error`] | error responses |
 //! | [`consul`] | responses and headers of Consul's API |
 //! | [`forward`] | forwarding of requests to another server |
+//! | [`noise`] | encryption of connections with the gossip key |
 //! | [`tickets`] | request IDs, by which a cell deduplicates retries |
 //! | [`uptime`] | a new node's report to the servers of a cell |
 //! | [`throttle`], [`log_output`] | rate limit of log messages; output that a stalled reader cannot block |
@@ -36,8 +39,11 @@ pub mod http_server;
 pub mod log_output;
 mod measured_io;
 pub mod metrics;
+pub mod noise;
 pub mod page;
+pub mod precondition;
 pub mod query;
+pub mod script_timer;
 pub mod socket;
 pub mod storage;
 pub mod strangers;

@@ -18,6 +18,7 @@ use rumormill_host::consul::no_path;
 use rumormill_host::guard::{client_addr, on_wrong_password};
 use rumormill_host::http_error::{HttpError, method_not_allowed};
 use rumormill_host::http_server::{accept_client, reject_client};
+use rumormill_host::precondition::refuse_conditional_write;
 use rumormill_host::query::QueryParams;
 use tokio::time::sleep;
 
@@ -48,10 +49,12 @@ async fn guard_local(
     request: Request,
     next: Next,
 ) -> Result<Response, HttpError> {
-    let (head, body) = request.into_parts();
+    let (mut head, body) = request.into_parts();
     let operation = format!("{} {}", head.method, head.uri.path());
     let caller = api.authenticate(&head, &operation, None).await?;
     accept_client(&head)?;
+    guard::require_local(caller.name().is_some(), &head.headers)
+        .inspect_err(|_| caller.record_refusal(&operation, None))?;
     caller.require(&operation, Need::Operate)?;
     // Read the body before checking the permission. Otherwise a client could pass the check, hold back its body, and
     // complete the request after its token had been revoked.
@@ -59,8 +62,10 @@ async fn guard_local(
     caller.require(&operation, Need::Operate)?;
     let body = body??.into();
     if !head.method.is_safe() {
+        refuse_conditional_write(&head.headers)?;
         caller.record_change(&operation, None);
     }
+    head.extensions.insert(caller.clone());
     let response = next.run(Request::from_parts(head, body)).await;
     if response.status() == StatusCode::FORBIDDEN {
         caller.record_refusal(&operation, None);
@@ -108,6 +113,10 @@ impl ApiState {
                        --http-tls-client-ca";
             return Err(HttpError::new(StatusCode::FORBIDDEN, why));
         }
+        // This check precedes the forwarding, which drops the conditional headers.
+        if !head.method.is_safe() {
+            refuse_conditional_write(&head.headers)?;
+        }
         // Forward before checking the route. The other datacentre applies its own access rules, and may have routes
         // that this server does not know.
         if !is_open
@@ -122,6 +131,11 @@ impl ApiState {
         };
         let argument = decode_path(argument)?;
         route.rule.check(&client, &argument)?;
+        // A server without a token may still protect its Redis data with a password.
+        if matches!(route.rule, Rule::Needs(Need::Operate)) || operation.contains(" /v1/redis/") {
+            guard::require_local(self.token.is_some() || self.access.has_rules(), &head.headers)
+                .inspect_err(|_| client.record_refusal())?;
+        }
         let request = ApiRequest { api: self, client: &client, head: &head, argument, body };
         let response = (route.handler)(request);
         // If the token is revoked, a read can be cancelled at any point. A write must not be left half done, so its

@@ -3,11 +3,10 @@
 //! A script runs in the leader's main loop, so the leader cannot send heartbeats until the script has finished.
 
 use core::time::Duration;
-use std::sync::{Mutex, PoisonError};
 
+use rumormill_host::script_timer::limit_time;
 use rumormill_redis::data::run;
 use rumormill_redis::scripts::Scripts;
-use tokio::time::Instant;
 
 use crate::command::Runner;
 
@@ -16,15 +15,7 @@ const SCRIPT_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Returns a runner that executes scripts as well as other commands.
 pub(super) fn runner() -> Runner {
-    let started_at = Mutex::new(Instant::now());
-    let may_continue = move |checks: u32| {
-        let mut started_at = started_at.lock().unwrap_or_else(PoisonError::into_inner);
-        if checks == 0 {
-            *started_at = Instant::now();
-        }
-        started_at.elapsed() < SCRIPT_TIMEOUT
-    };
-    let mut scripts = match Scripts::new(may_continue) {
+    let mut scripts = match Scripts::new(limit_time(SCRIPT_TIMEOUT)) {
         Ok(scripts) => scripts,
         Err(error) => {
             tracing::error!(%error, "cannot start Lua: scripts are disabled at this server");

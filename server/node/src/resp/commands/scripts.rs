@@ -1,15 +1,14 @@
 //! Lua scripts, in cache mode. Keys are read from the store on first access.
 
 use core::time::Duration;
-use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
+use rumormill_host::script_timer::limit_time;
 use rumormill_redis::data::{Context, Dataset, StoreKeys};
 use rumormill_redis::glob;
 use rumormill_redis::reply::{Fault, Reply};
 use rumormill_redis::scripts::Scripts;
 use rumormill_redis::topics;
-use tokio::time::Instant;
 
 use super::super::collections::StoredKeys;
 use super::super::session::{CommandEnv, Session};
@@ -20,15 +19,7 @@ use super::{Outcome, connection, data, find_command, keys};
 const TIME_LIMIT: Duration = Duration::from_millis(100);
 
 fn new_engine() -> Result<Scripts, Fault> {
-    let began = Mutex::new(Instant::now());
-    let may_continue = move |checks: u32| {
-        let mut began = began.lock().unwrap_or_else(PoisonError::into_inner);
-        if checks == 0 {
-            *began = Instant::now();
-        }
-        began.elapsed() < TIME_LIMIT
-    };
-    Scripts::new(may_continue)
+    Scripts::new(limit_time(TIME_LIMIT))
         .map_err(|error| format!("there is no memory for scripts: {error}").into())
 }
 
