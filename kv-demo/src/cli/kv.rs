@@ -11,6 +11,7 @@ use kv_admin::kv::{KvError, OtherStore, Store, StoreKind, find_elsewhere, json};
 use kv_admin::members::{NodeClient, RequestError};
 use kv_admin::routing::{explain_isolation, needs_node};
 use kv_config::SeedAddr;
+use kv_config::exit::NegativeAnswer;
 use kv_config::greeting::quoted;
 use kv_config::names::readable;
 use kv_config::port_diagnosis;
@@ -36,7 +37,8 @@ pub(crate) struct KvArgs {
 
 #[derive(Debug, Subcommand)]
 enum KvCommand {
-    /// Print the value of a key; into a pipe or a file, its exact bytes. The exit code is 1 if there is none
+    /// Print the value of a key; into a pipe or a file, its exact bytes. The exit code is 1 if there is none,
+    /// and 69 if the store could not be asked
     Get {
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         key: String,
@@ -53,7 +55,7 @@ enum KvCommand {
     Delete {
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         key: String,
-        /// Delete all keys that begin with KEY
+        /// Delete all keys that begin with KEY; at a node also hashes, sets and sorted sets
         #[arg(long)]
         recurse: bool,
     },
@@ -71,6 +73,11 @@ enum KvCommand {
 }
 
 impl KvArgs {
+    /// Returns whether the command only reads.
+    pub(crate) const fn is_reading(&self) -> bool {
+        !matches!(self.command, KvCommand::Put { .. } | KvCommand::Delete { .. })
+    }
+
     pub(crate) fn run(&self) -> Result<(), Box<dyn Error>> {
         let (store, out) = (self.open_store()?, &mut io::stdout().lock());
         let kind = store.kind();
@@ -87,7 +94,8 @@ impl KvArgs {
                     }
                     tell(format!("kv-demo: {why}"));
                 }
-                let value = value?.ok_or_else(|| self.explain_missing(kind, key))?;
+                let value =
+                    value?.ok_or_else(|| NegativeAnswer(self.explain_missing(kind, key)))?;
                 print_value(kind, key, &value, out)?;
             }
             KvCommand::Put { key, value } => {

@@ -3,7 +3,8 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Command, Stdio};
 
-use crate::common::{Cell, Dir, Node, binary, refusal};
+use crate::common::redis::Client;
+use crate::common::{Cell, Dir, Node, binary, free_ports, refusal};
 
 /// Standard output of a command that must succeed.
 #[track_caller]
@@ -65,7 +66,67 @@ fn keys_are_written_read_listed_and_watched_at_a_cell() {
     let cell = Cell::start(&dir);
     output(binary().args(["cell", "status"]).env("KV_DEMO_ADDR", cell.http.to_string()));
     // Nobody answers at the first address.
-    check_kv(&format!("127.0.0.1:{},{}", crate::common::free_ports(1), cell.http));
+    check_kv(&format!("127.0.0.1:{},{}", free_ports(1), cell.http));
+}
+
+/// Starts a node with a Redis port, and returns a client of that port.
+fn start_with_redis(dir: &Dir) -> (Node, Client) {
+    let addr = std::net::SocketAddr::from(([127, 0, 0, 1], free_ports(1)));
+    (Node::start(dir, "a", &["--resp", &addr.to_string()]), Client::served(addr))
+}
+
+#[test]
+fn a_waiting_read_sees_each_change_of_a_counter() {
+    let dir = Dir::new("kv-counter");
+    let (node, mut redis) = start_with_redis(&dir);
+    let (url, mut version) = (format!("http://{}/kv/n?wait_ms=2000", node.http), "none".to_owned());
+    for (command, value) in [("incr n", "1"), ("incr n", "2"), ("decrby n 5", "-3")] {
+        redis.say(command);
+        let mut answer = ureq::get(&url).header("kv-version", &version).call().unwrap();
+        assert_eq!(answer.body_mut().read_to_string().unwrap(), value);
+        version = answer.headers()["kv-version"].to_str().unwrap().to_owned();
+    }
+}
+
+#[test]
+fn deleting_a_prefix_removes_keys_of_every_type() {
+    let dir = Dir::new("kv-prefix");
+    let (node, mut redis) = start_with_redis(&dir);
+    // The node deletes these strings in several batches.
+    redis.send("set u/7 x\r\n");
+    (0..1_200).for_each(|number| redis.send(&format!("set u/7/{number} x\r\n")));
+    (0..=1_200).for_each(|_| assert_eq!(redis.line(), "+OK"));
+    for command in
+        ["hset u/7/h f v", "sadd u/7/s m", "zadd u/7/z 1 m", "pfadd u/7/p m", "hset u/70 f v"]
+    {
+        assert_eq!(redis.say(command), ":1");
+    }
+    for query in ["", "?prefix="] {
+        let refused = ureq::delete(format!("http://{}/kv{query}", node.http)).call();
+        assert!(matches!(refused, Err(ureq::Error::StatusCode(400))), "{refused:?}");
+    }
+    output(binary().args(["kv", "delete", "--recurse", "u/7/", "--http", &node.http.to_string()]));
+    assert_eq!([redis.say("dbsize"), redis.say("exists u/7 u/70")], [":2", ":2"]);
+}
+
+#[test]
+fn reading_commands_exit_with_1_only_for_a_negative_answer() {
+    let dir = Dir::new("exit-codes");
+    let mut node = Node::start(&dir, "a", &[]);
+    let addr = node.http.to_string();
+    let code = |line: &str| {
+        let output = binary().args(line.split(' ')).env("KV_DEMO_ADDR", &addr).output().unwrap();
+        output.status.code().unwrap()
+    };
+    assert_eq!(["kv get k", "rtt nobody"].map(code), [1, 1]);
+    assert_eq!(code("kv get k --store cell"), 69, "the node has no cell");
+    node.kill();
+    for line in
+        "kv get k,kv list,kv watch k,members,leader,watch,rtt a,top,services,keys list".split(',')
+    {
+        assert_eq!(code(line), 69, "{line}");
+    }
+    assert_eq!(code("kv put k v"), 1);
 }
 
 #[test]

@@ -140,7 +140,8 @@ impl Store {
         self.candidate_rows(RowId(0)).filter_map(|row| self.live_key(row))
     }
 
-    fn live_key(&self, row: RowId) -> Option<&[u8]> {
+    /// Returns the key of a row that holds a visible string or counter.
+    pub(crate) fn live_key(&self, row: RowId) -> Option<&[u8]> {
         self.table.key(row).filter(|_| !self.is_element(row) && self.is_live(row))
     }
 

@@ -6,6 +6,15 @@ use std::io;
 /// Exit code for invalid arguments, as clap uses it.
 pub const EXIT_USAGE: u8 = 2;
 
+/// Exit code of a reading command that has got no answer to its question. It is `EX_UNAVAILABLE` of `sysexits.h`.
+pub const EXIT_UNANSWERED: u8 = 69;
+
+/// The error of a reading command whose question was answered with no, such as a key that does not exist. Scripts act on this
+/// answer, so a reading command exits with code 1 for no other error.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct NegativeAnswer(pub String);
+
 /// Result of a command. The program prints the error in one line.
 pub type Outcome = Result<(), Box<dyn Error>>;
 

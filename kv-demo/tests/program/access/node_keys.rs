@@ -92,6 +92,10 @@ fn check_key(node: &Node, sent: &str, key: &[u8]) {
     if !is_inside && !b"a/".starts_with(key) {
         assert_eq!(ask("writer", &format!("GET /kv?prefix={sent}")).0, 403);
     }
+    // Deleting a prefix needs the permission for all of its keys, also if the client may write some of them.
+    if !is_inside && !key.is_empty() {
+        assert_eq!(ask("writer", &format!("DELETE /kv?prefix={sent}")).0, 403);
+    }
     for query in [format!("after={sent}"), format!("prefix={sent}")] {
         if is_inside || b"a/".starts_with(key) || query.starts_with("after") {
             let mut expected = list(node, "admin", &query);
@@ -114,6 +118,7 @@ fn no_spelling_of_a_key_leads_outside_the_prefix() {
         );
     }
     check_key(&node, "", b"");
+    assert_eq!(request(node.http, Some("writer"), "DELETE /kv?prefix=a", "").0, 403);
     // Half of the keys begin inside the prefix, in either spelling.
     let first = prop_oneof![select(&PIECES[4..6]), select(&PIECES[..])];
     let keys = (first, vec(select(&PIECES[..]), 0..4));

@@ -74,6 +74,7 @@ const EXPECTATIONS: &[Expectation] = &[
     allow("GET /backup", "", ""),
     allow("PUT /kv/*", "a/new", "writer").with_body("1"),
     allow("DELETE /kv/*", "a/new", "writer"),
+    allow("DELETE /kv", "?prefix=a/new", "writer"),
     allow("GET /add", "?key=a/new&val=1", "writer"),
     allow("POST /add", "?key=a/new&val=1", "writer"),
     allow("GET /del", "?key=a/new", "writer"),

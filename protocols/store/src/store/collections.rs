@@ -15,6 +15,7 @@ use core::ops::Range;
 use bytes::Bytes;
 
 use super::Store;
+use crate::digest::hash_numbers;
 use crate::element::{CollectionKind, Content, Element};
 use crate::item::score_of;
 use crate::log::RowId;
@@ -159,7 +160,9 @@ impl Store {
 
     /// Returns a number that changes whenever a collection under this key changes.
     pub(super) fn collections_version(&self, key: &[u8]) -> u64 {
-        self.collections(key).fold(0, |sum, it| sum.wrapping_add(it.owner.changed))
+        // The counts are hashed, because two collections could otherwise add up to the count of a later one.
+        let hashes = self.collections(key).map(|it| hash_numbers([it.owner.changed, 0, 0, 0]));
+        hashes.fold(0, u64::wrapping_add)
     }
 }
 

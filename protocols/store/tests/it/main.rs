@@ -19,5 +19,6 @@ mod self_check;
 mod semantics;
 mod tombstones;
 mod traffic;
+mod versions;
 
 mod world;

@@ -29,6 +29,8 @@ pub(crate) enum Command {
         /// Receives the version of the write.
         reply: write::Reply,
     },
+    /// Deletes several keys in one turn, so that they share a broadcast and a sync. Each delete has its own reply.
+    DeleteKeys(Vec<(Bytes, write::Reply)>),
     /// Waits until a key's version changes.
     Watch {
         key: Bytes,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_store::plain::Version;
+use kv_store::ValueVersion;
 use rumormill::Instant;
 use tokio::sync::oneshot;
 
@@ -19,7 +19,7 @@ const WATCHERS_MAX: usize = 1_000;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A key's value and version, or `None` if the key has no value.
-pub(super) type Lookup = Option<(Bytes, Version)>;
+pub(super) type Lookup = Option<(Bytes, ValueVersion)>;
 pub(super) type Reply = oneshot::Sender<Option<Lookup>>;
 
 /// Returns the version text of a lookup's result.

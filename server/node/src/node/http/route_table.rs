@@ -59,6 +59,7 @@ static OWN_ROUTES: &[Route] = &[
     route!("PUT", "/kv/*", Rule::WriteKey, kv::write),
     route!("DELETE", "/kv/*", Rule::WriteKey, kv::remove),
     route!("GET", "/kv", Rule::AnyOf(&[Need::ReadSome(Scope::Keys)]), kv::list),
+    route!("DELETE", "/kv", Rule::AnyOf(&[Need::WriteSome(Scope::Keys)]), kv::remove_prefix),
     route!("GET", "/backup", Rule::AnyOf(&[Need::Read(Scope::Keys, b"")]), backup::backup),
     route!("GET", "/get", Rule::ReadKeyField, kv::look_up),
     route!("GET", "/add", Rule::WriteKeyField, kv::add),
