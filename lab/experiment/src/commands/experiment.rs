@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use clap::{Args, Subcommand, ValueEnum};
 use kv_config::exit::Outcome;
+use kv_config::exposure::{self, Insecure, InsecureParser};
 use kv_config::flag_values::{self, Listed, unlisted};
 use kv_config::settings::{self, IneffectiveSetting};
 use kv_config::terminal::tell;
@@ -22,8 +23,8 @@ use super::plumtree::PlumtreeArgs;
 use super::report::{PAGE_NAME, Page, finish};
 use super::values::{OutputFormat, RunBudget, dimension, given_or};
 use crate::experiment::{
-    self, Bandwidth, Churn, Conditions, Continue, Delay, ExtraOptionError, ExtraOptions, Keep,
-    Kill, MESSAGES_MAX, Options, Payload, Place, RATE_MAX, Start, WorldPlan, suite,
+    self, Bandwidth, Churn, Conditions, Continue, Delay, ExtraOptionError, ExtraOptions, HostsPlan,
+    Keep, Kill, MESSAGES_MAX, Options, Payload, Place, RATE_MAX, Start, WorldPlan, suite,
 };
 use crate::metrics::Runtime;
 use crate::topology::{
@@ -34,6 +35,9 @@ use crate::trace::TraceFormat;
 /// The work of a run is its nodes times its messages: by default, 16 nodes and one message. With 30 runs, Student's
 /// interval also holds for skewed times.
 const RUN_BUDGET: RunBudget = RunBudget { runs_max: 30, usual_work: 16 };
+
+/// Maximum number of simulated nodes that join without a warning. Thousands of nodes need minutes and gigabytes.
+const CHEAP_JOINS_MAX: usize = 1_024;
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -63,7 +67,7 @@ pub struct ExperimentArgs {
     /// nodes and messages, with --quick 1, with --suite 20]
     #[arg(long, value_name = "R", value_parser = clap::value_parser!(u32).range(1..))]
     repeat: Option<u32>,
-    /// Defaults for intervals, fan-out and limits
+    /// Defaults for intervals, fan-out and limits. With every preset, the default of --phase is random
     #[arg(long, alias = "profile", default_value = "thesis")]
     preset: Preset,
     #[command(flatten)]
@@ -81,6 +85,11 @@ pub struct ExperimentArgs {
     spacing: Option<u32>,
     #[command(flatten)]
     hosts: HostsArgs,
+    /// With the word gossip, nodes on --hosts run without a key, so that anybody who reaches them can join. By
+    /// default they get a fresh key, which adds 29 bytes to each datagram. The variable `KV_DEMO_INSECURE` has the same
+    /// effect
+    #[arg(long, value_name = "WORD,...", value_delimiter = ',', value_parser = InsecureParser, hide_possible_values = true)]
+    insecure: Vec<Insecure>,
     /// Minimum time between the first start and the write. With --phase start, probes count from the start,
     /// too, so this time determines whether some fall into the window
     #[arg(long, value_name = "TIME", value_parser = kv_config::pause, default_value = "0")]
@@ -312,6 +321,7 @@ impl ExperimentArgs {
             return Err(ExperimentArgsError::Occupied(options.out).into());
         }
         self.overridden_flags(&options).for_each(tell);
+        self.warn_of_joins(&options).into_iter().for_each(tell);
         let results = experiment::run_all_with(&program, &options, &self.extra_options(&options)?)?;
         let page = Page { file: options.out.join(PAGE_NAME), then: self.open.into() };
         finish(&results, self.format, &options.out, &page)
@@ -373,7 +383,25 @@ impl ExperimentArgs {
             keep: self.keep.unwrap_or(keep),
             go_on,
             out: self.out.clone().unwrap_or_else(out),
-            hosts: self.hosts.plan(),
+            hosts: self.hosts_plan(),
+        })
+    }
+
+    fn hosts_plan(&self) -> Option<HostsPlan> {
+        let insecure = exposure::waived(&self.insecure).contains(&Insecure::Gossip);
+        self.hosts.plan().map(|plan| HostsPlan { insecure, ..plan })
+    }
+
+    /// Returns a warning if so many simulated nodes will join that the joins take far longer than the measurement.
+    fn warn_of_joins(&self, options: &Options) -> Option<String> {
+        let nodes = options.graphs.iter().map(|graph| graph.nodes()).max()?;
+        // A user who has written `--start join` knows the alternative.
+        let joins = self.start.is_none() && options.start == Start::Join;
+        (joins && options.place.runtime() == Runtime::Sim && nodes > CHEAP_JOINS_MAX).then(|| {
+            format!(
+                "{nodes} nodes join one by one before each run, which takes time and memory in proportion to the \
+                 square of their number: add --start known to skip the joins"
+            )
         })
     }
 
@@ -382,15 +410,9 @@ impl ExperimentArgs {
     /// If ticks counted from each node's start, the order of the starts would decide the ranking on a bus. So the timers
     /// are independent by default, like those of real machines.
     fn default_phase(&self) -> Option<Phase> {
-        if self.suite.is_some() {
-            return Some(Phase::Random);
-        }
-        // Earlier releases left the phase to the preset, and the remaining runs must match the finished ones.
-        if self.resume && self.out.as_deref().is_some_and(experiment::has_runs_without_phase) {
-            return None;
-        }
         // The other presets have independent timers anyway.
-        matches!(self.preset, Preset::Thesis | Preset::Seed).then_some(Phase::Random)
+        let ticks_from_start = matches!(self.preset, Preset::Thesis | Preset::Seed);
+        (ticks_from_start || self.suite.is_some()).then_some(Phase::Random)
     }
 
     /// Describes the flags that other flags override. The runs do not record such flags, so the checks of the report
@@ -574,7 +596,9 @@ pub(super) mod tests {
         use rumormill::Stagger;
         let stagger = |flags: &str| {
             let options = parse(&format!("kv-demo experiment {flags}")).unwrap().options().unwrap();
-            settings::Settings::new(options.preset, Mode::Classic, options.overrides).config().stagger
+            settings::Settings::new(options.preset, Mode::Classic, options.overrides)
+                .config()
+                .stagger
         };
         for preset in Preset::ALL {
             assert_eq!(stagger(&format!("--preset {}", preset.name())), Stagger::Random);

@@ -134,13 +134,6 @@ pub(crate) fn runs(dir: &Path) -> Result<RunFolders, ExperimentError> {
     Ok(RunFolders { dirs, copies })
 }
 
-/// Returns whether the folder has a finished run that left the phase of its timers to the preset.
-pub(crate) fn has_runs_without_phase(dir: &Path) -> bool {
-    let finished = run_dirs(dir).unwrap_or_default().into_iter().find(|dir| run::is_finished(dir));
-    let file = finished.and_then(|dir| run::read_run_file(&dir).ok());
-    file.is_some_and(|file| !file.overrides.iter().any(|word| word == "--phase"))
-}
-
 pub(super) fn run_dirs(dir: &Path) -> Result<Vec<PathBuf>, ExperimentError> {
     let no_runs = || ExperimentError::NoRuns { dir: dir.to_owned() };
     let mut run_dirs: Vec<PathBuf> = fs::read_dir(dir.join("runs"))

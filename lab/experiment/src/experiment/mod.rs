@@ -40,7 +40,7 @@ pub use cluster_error::{ClusterError, FileError};
 pub use error::ExperimentError;
 pub use extra_options::ExtraOptions;
 pub use folder::{create, report_again};
-pub(crate) use folder::{has_runs_without_phase, read_graph, runs};
+pub(crate) use folder::{read_graph, runs};
 pub use hosts::{HostSpec, HostsError, HostsPlan, LAUNCHER_DEFAULT};
 pub use interrupt::{EXIT_INTERRUPTED, catch_interrupts, is_interrupted};
 pub use options::{Continue, Options, Place};
