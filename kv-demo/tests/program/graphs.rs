@@ -84,6 +84,27 @@ fn a_network_is_described_and_keeps_the_names_of_its_nodes() {
 }
 
 #[test]
+fn every_command_refuses_a_doubtful_network() {
+    let dir = Dir::new("doubtful-graph");
+    for (text, expected) in [
+        ("4 4 1\n1 2 7\n2 3 9\n3 4 8\n4 1 6\n", "line 1 may hold the counts"),
+        ("from,to,delay\na,b,980\nb,c,1.250\n", "`1.250` in line 3 could be thousands"),
+    ] {
+        let source = format!("file:{}", dir.file("links.txt", text).display());
+        for command in [
+            "topology",
+            "compare --runtime sim --topology",
+            "experiment --runtime sim --topology",
+            "experiment calibrate --topology",
+        ] {
+            let error =
+                refusal(binary().current_dir(dir.path()).args(command.split(' ')).arg(&source));
+            assert!(error.contains(expected), "{command}: {error}");
+        }
+    }
+}
+
+#[test]
 fn files_whose_names_are_alike_are_two_networks() {
     let dir = Dir::new("alike-graphs");
     let triangle = dir.file("图一.txt", "1 2\n2 3\n1 3\n");

@@ -19,7 +19,7 @@ pub(super) fn graph(
     mut raw: Raw<'_>,
     fit: Fit,
 ) -> Result<(Graph, Vec<String>, bool), EdgeListProblem> {
-    let mut remarks = core::mem::take(&mut raw.remarks);
+    let mut remarks = raw.take_remarks();
     if raw.links.is_empty() {
         return Err(match raw.ids.first() {
             Some(id) if raw.loops > 0 => EdgeListProblem::Loop { name: id.clone().into_owned() },

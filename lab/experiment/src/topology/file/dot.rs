@@ -1,9 +1,10 @@
-//! Reader for DOT, the language of Graphviz. Ignores default attributes of nodes and links.
+//! Reader for DOT, the language of Graphviz. Of the default attributes, only the delay of links counts.
 
 use std::borrow::Cow;
 use std::ops::Range;
 
-use super::delay::Attributes;
+use super::attribute::Attributes;
+use super::delay::LinkDelay;
 use super::problem::{EdgeListProblem, Found, line_at};
 use super::raw::{Node, Raw};
 
@@ -25,14 +26,24 @@ enum DotToken<'a> {
     Mark(u8),
 }
 
+/// The name and the value of an attribute.
+type DotAttribute<'a> = (Cow<'a, str>, Cow<'a, str>);
+
 pub(super) fn read(text: &str) -> Result<Raw<'_>, Found> {
     let mut file = DotReader {
         tokens: Tokens { text, at: 0 },
         raw: Raw::default(),
         mentioned: Vec::new(),
+        defaults: Vec::new(),
         group_links_left: GROUP_LINKS_MIN.max(text.len() / 2),
     };
     file.read().map_err(|problem| (line_at(text, file.tokens.at), problem))?;
+    let mut links = &mut file.raw.links[..];
+    for &(start, default) in file.defaults.iter().rev() {
+        let (earlier, later) = links.split_at_mut(start);
+        later.iter_mut().for_each(|link| link.delay = LinkDelay::or_default(link.delay, default));
+        links = earlier;
+    }
     Ok(file.raw)
 }
 
@@ -45,6 +56,8 @@ struct DotReader<'a> {
     raw: Raw<'a>,
     /// Every mention of a node, so that a group is a range of this list.
     mentioned: Vec<Node>,
+    /// Each change of the default delay, with the index of the first link to which the new default applies.
+    defaults: Vec<(usize, Option<LinkDelay>)>,
     group_links_left: usize,
 }
 
@@ -59,6 +72,8 @@ struct Block {
     is_linking: bool,
     /// Index of the first link of the current statement.
     links: usize,
+    /// Delay from the last `edge [...]` of this block or of the blocks around it.
+    default_delay: Option<LinkDelay>,
 }
 
 impl<'a> DotReader<'a> {
@@ -73,12 +88,14 @@ impl<'a> DotReader<'a> {
             match token {
                 DotToken::Mark(b'{') => {
                     let start = self.mentioned.len();
-                    blocks.push(Block { start, links: self.raw.links.len(), ..Block::default() });
+                    let (links, default_delay) = (self.raw.links.len(), block.default_delay);
+                    blocks.push(Block { start, links, default_delay, ..Block::default() });
                 }
                 DotToken::Mark(b'}') => {
                     let group = block.start..self.mentioned.len();
                     blocks.pop();
                     if let Some(block) = blocks.last_mut() {
+                        self.set_default(block.default_delay);
                         self.end(block, group)?;
                     }
                 }
@@ -105,7 +122,15 @@ impl<'a> DotReader<'a> {
             last: None,
             is_linking: false,
             links: self.raw.links.len(),
+            default_delay: block.default_delay,
         };
+    }
+
+    /// Sets the delay of the following links that state none.
+    fn set_default(&mut self, delay: Option<LinkDelay>) {
+        if self.defaults.last().and_then(|(_, delay)| *delay) != delay {
+            self.defaults.push((self.raw.links.len(), delay));
+        }
     }
 
     fn word(&mut self, block: &mut Block, word: &'a str) -> Result<(), EdgeListProblem> {
@@ -122,6 +147,12 @@ impl<'a> DotReader<'a> {
         if ["node", "edge", "graph"].into_iter().any(is_keyword) {
             // The following attributes are defaults.
             self.begin(block);
+            if is_keyword("edge") && next == Some(DotToken::Mark(b'[')) {
+                self.tokens.next()?;
+                let delay = self.link_attributes()?.default_delay(&mut self.raw)?;
+                block.default_delay = delay.or(block.default_delay);
+                self.set_default(block.default_delay);
+            }
             return Ok(());
         }
         self.node(block, word.into())
@@ -173,30 +204,48 @@ impl<'a> DotReader<'a> {
 
     /// Reads the attributes after a statement, which belong to its links or to its node.
     fn attributes(&mut self, block: &Block) -> Result<(), EdgeListProblem> {
-        let mut attributes = Attributes::default();
-        let has_links = self.raw.links.len() > block.links;
-        loop {
-            match self.tokens.next()?.ok_or_else(|| malformed("a `[` has no `]`"))? {
-                DotToken::Mark(b']') => break,
-                DotToken::Word(name) if self.tokens.peek()? == Some(DotToken::Mark(b'=')) => {
-                    self.tokens.next()?;
-                    let value = match self.tokens.next()? {
-                        Some(DotToken::Word(value)) => value.into(),
-                        Some(DotToken::Text(value)) => value,
-                        _ => continue,
-                    };
-                    attributes.take(name, &value);
-                    if let (false, "label", Some(node)) = (has_links, name, &block.last) {
-                        self.title(node, &value);
-                    }
-                }
-                _ => {}
+        if self.raw.links.len() > block.links {
+            let delay = self.link_attributes()?.delay(&mut self.raw)?;
+            for link in &mut self.raw.links[block.links..] {
+                link.delay = LinkDelay::or_default(link.delay, delay);
+            }
+            return Ok(());
+        }
+        while let Some((name, value)) = self.next_attribute()? {
+            if let ("label", Some(node)) = (&*name, &block.last) {
+                self.title(node, &value);
             }
         }
-        for link in &mut self.raw.links[block.links..] {
-            link.delay = link.delay.or(attributes.delay());
-        }
         Ok(())
+    }
+
+    /// Reads the attributes of links up to the closing bracket.
+    fn link_attributes(&mut self) -> Result<Attributes, EdgeListProblem> {
+        let mut attributes = Attributes::default();
+        while let Some((name, value)) = self.next_attribute()? {
+            attributes.take(&mut self.raw, &name, &value);
+        }
+        Ok(attributes)
+    }
+
+    /// Reads the name and the value of the next attribute. `None` at the closing bracket.
+    fn next_attribute(&mut self) -> Result<Option<DotAttribute<'a>>, EdgeListProblem> {
+        loop {
+            let name = match self.tokens.next()?.ok_or_else(|| malformed("a `[` has no `]`"))? {
+                DotToken::Mark(b']') => return Ok(None),
+                DotToken::Word(name) => name.into(),
+                DotToken::Text(name) => name,
+                _ => continue,
+            };
+            if self.tokens.peek()? == Some(DotToken::Mark(b'=')) {
+                self.tokens.next()?;
+                match self.tokens.next()? {
+                    Some(DotToken::Word(value)) => return Ok(Some((name, value.into()))),
+                    Some(DotToken::Text(value)) => return Ok(Some((name, value))),
+                    _ => {}
+                }
+            }
+        }
     }
 
     fn title(&mut self, node: &Range<usize>, label: &str) {

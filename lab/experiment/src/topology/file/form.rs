@@ -50,6 +50,9 @@ pub(super) fn read(text: &str) -> Result<Raw<'_>, Found> {
     if let Some(raw) = numbered::read_metis(text) {
         return Ok(raw);
     }
+    if numbered::is_weighted_metis(text) {
+        return not_read("METIS with a third number behind the counts in line 1");
+    }
     if is_tgf(text) {
         return not_read("the Trivial Graph Format");
     }

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use quick_xml::escape::unescape;
 
-use super::delay::Attributes;
+use super::attribute::Attributes;
 use super::problem::{EdgeListProblem, Found, line_at};
 use super::raw::Raw;
 
@@ -107,7 +107,7 @@ impl<'a> GmlReader<'a> {
                 match self.token() {
                     Some(GmlToken::Open) => self.lists.push(List::of(key, within)),
                     Some(GmlToken::Word(value) | GmlToken::Text(value)) => {
-                        self.values.take(within, key, value);
+                        self.values.take(&mut self.raw, within, key, value);
                     }
                     _ => return Err(malformed(&format!("`{key}` has no value"))),
                 }
@@ -134,7 +134,8 @@ impl<'a> GmlReader<'a> {
             return Err(malformed("an edge lacks its `source` or `target`"));
         };
         let (a, b) = (self.raw.node(a)?, self.raw.node(b)?);
-        self.raw.link(a, b, attributes.delay())
+        let delay = attributes.delay(&mut self.raw)?;
+        self.raw.link(a, b, delay)
     }
 }
 
@@ -150,7 +151,7 @@ impl List {
 }
 
 impl<'a> Values<'a> {
-    fn take(&mut self, list: Option<List>, key: &str, value: &'a str) {
+    fn take(&mut self, raw: &mut Raw<'_>, list: Option<List>, key: &str, value: &'a str) {
         match (list, key) {
             (Some(List::Node), "id") => self.id = Some(value),
             (Some(List::Node), "label") => {
@@ -158,7 +159,7 @@ impl<'a> Values<'a> {
             }
             (Some(List::Edge), "source") => self.ends[0] = Some(value),
             (Some(List::Edge), "target") => self.ends[1] = Some(value),
-            (Some(List::Edge), _) => self.attributes.take(key, value),
+            (Some(List::Edge), _) => self.attributes.take(raw, key, value),
             _ => {}
         }
     }

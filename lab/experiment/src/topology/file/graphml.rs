@@ -8,7 +8,8 @@ use quick_xml::escape::resolve_predefined_entity;
 use quick_xml::events::{BytesStart, Event};
 use quick_xml::reader::Reader;
 
-use super::delay::Attributes;
+use super::attribute::Attributes;
+use super::delay::LinkDelay;
 use super::problem::{EdgeListProblem, Found, line_at};
 use super::raw::{Node, Raw};
 
@@ -39,6 +40,12 @@ struct Document {
     raw: Raw<'static>,
     /// Names of data by key.
     keys: BTreeMap<String, String>,
+    /// Name of the open key, if links can have it.
+    link_key: Option<String>,
+    /// Default values of the keys of links.
+    defaults: Attributes,
+    /// Delay of the links that state none.
+    default_delay: Option<LinkDelay>,
     /// Number of open elements.
     depth: usize,
     /// Open nodes. A node may contain a graph of its own.
@@ -84,7 +91,15 @@ impl Document {
         match element.local_name().as_ref() {
             "key" => {
                 let name = optional(element, "attr.name")?.unwrap_or_default().into_owned();
+                let is_of_links =
+                    optional(element, "for")?.is_none_or(|it| it == "edge" || it == "all");
+                self.link_key = is_of_links.then(|| name.clone());
                 self.keys.insert(required(element, "id")?.into_owned(), name);
+            }
+            "default" => self.data = self.link_key.take().map(|name| (name, String::new())),
+            "graph" => {
+                let delay = core::mem::take(&mut self.defaults).default_delay(&mut self.raw)?;
+                self.default_delay = self.default_delay.or(delay);
             }
             "node" => {
                 let id = required(element, "id")?.into_owned();
@@ -123,13 +138,19 @@ impl Document {
             }
             "edge" => {
                 if let Some(([a, b], attributes)) = self.edge.take() {
-                    self.raw.link(a, b, attributes.delay())?;
+                    let delay = attributes.delay(&mut self.raw)?;
+                    self.raw.link(a, b, LinkDelay::or_default(delay, self.default_delay))?;
+                }
+            }
+            "default" => {
+                if let Some((name, text)) = self.data.take() {
+                    self.defaults.take(&mut self.raw, &name, &text);
                 }
             }
             "data" | "NodeLabel" => {
                 let Some((name, text)) = self.data.take() else { return Ok(()) };
                 if let Some((_, attributes)) = &mut self.edge {
-                    attributes.take(&name, &text);
+                    attributes.take(&mut self.raw, &name, &text);
                 } else if let Some(&node) = self.nodes.last()
                     && ["label", "name"].contains(&&*name.to_lowercase())
                 {

@@ -2,12 +2,14 @@
 //!
 //! | file | contents |
 //! |---|---|
+//! | `text` | the encoding of a file |
 //! | `form` | detection of the format |
 //! | `list` | lists and tables: a link per line, or a node with its neighbours |
 //! | `matrix` | latency tables, as networks and as round trips |
 //! | `nodes` | configuration files of nodes |
 //! | `graphml`, `gml`, `dot`, `numbered` | GraphML; GML; DOT; Pajek, Matrix Market and METIS |
 //! | `records`, `fields`, `delay`, `number` | rows of a table; fields of a line; delays of links; numbers of all countries |
+//! | `attribute` | names of columns and attributes, and the choice of the one with the delay |
 //! | `raw` | parsed contents of any format |
 //! | `build`, `fit`, `groups` | construction of the graph; permitted reductions; connected components |
 //! | `written` | writing a graph |
@@ -23,6 +25,7 @@
 //! We wrote our own parsers for DOT and GML. The existing crates use recursion and copy data, so a crafted file could
 //! make them use unbounded stack and memory.
 
+mod attribute;
 mod build;
 mod delay;
 mod dot;
@@ -40,20 +43,16 @@ mod numbered;
 mod problem;
 mod raw;
 mod records;
+mod text;
 mod written;
 
 use core::fmt;
-use std::borrow::Cow;
-use std::fs::File;
-use std::io::Read as _;
 use std::path::Path;
 
 use kv_config::terminal::escape;
-use kv_config::text_file::{self, TextError};
-use unicode_normalization::{IsNormalized, UnicodeNormalization as _, is_nfc_quick};
 
 use super::{DEGREE_MAX, Graph, GraphName, NODES_MAX, Topology};
-pub use delay::delay_names;
+pub use attribute::delay_names;
 pub use fit::{Fit, Parts};
 pub use problem::{EdgeListError, EdgeListProblem};
 pub use written::to_edge_list;
@@ -109,11 +108,13 @@ impl ParsedNetwork {
     ///
     /// [`EdgeListError`] if the file does not contain a valid graph.
     pub fn from_file(path: &Path, fit: Fit) -> Result<Self, EdgeListError> {
-        let text = text_file::read_commented(path, FILE_LEN_MAX, b"#%;").map_err(|error| {
-            let problem = no_text(path, error);
+        let (text, remark) = text::read(path, b"#%;").map_err(|error| {
+            let problem = text::explain(path, error);
             EdgeListError { path: path.to_owned(), line: None, problem }
         })?;
-        Self::from_text(path, &text, fit)
+        let mut network = Self::from_text(path, &text, fit)?;
+        network.remarks.extend(remark);
+        Ok(network)
     }
 
     /// Warning for users of the delays, in one line. `None` without guesses.
@@ -136,7 +137,7 @@ impl ParsedNetwork {
     pub fn from_text(path: &Path, text: &str, fit: Fit) -> Result<Self, EdgeListError> {
         let stem = path.file_stem().unwrap_or_default().to_string_lossy();
         let topology = Topology::File(GraphName::like(&stem));
-        let text = composed(text);
+        let text = text::composed(text);
         let read = || {
             let raw = form::read(&text)?;
             build::graph(topology, raw, fit).map_err(|problem| (None, problem))
@@ -145,43 +146,6 @@ impl ParsedNetwork {
         let (graph, remarks, has_guessed_delays) = read().map_err(failed)?;
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         Ok(Self { graph, remarks, has_guessed_delays, name })
-    }
-}
-
-/// Normalises text to composed characters (NFC). macOS writes an `ü` as two characters, other systems as one, and users
-/// see the same name.
-fn composed(text: &str) -> Cow<'_, str> {
-    if text.is_ascii() || is_nfc_quick(text.chars()) == IsNormalized::Yes {
-        text.into()
-    } else {
-        text.nfc().collect::<String>().into()
-    }
-}
-
-fn no_text(path: &Path, error: TextError) -> EdgeListProblem {
-    match error {
-        TextError::Unreadable(error) => EdgeListProblem::Unreadable(error),
-        TextError::TooLarge { max } => {
-            // Special files do not report a length, and were read up to the limit.
-            let len = path.metadata().map_or(0, |metadata| metadata.len());
-            EdgeListProblem::TooLarge { len: len.max(max + 1) }
-        }
-        error => match packed_form(path) {
-            Some(form) => EdgeListProblem::Packed { form },
-            None => EdgeListProblem::NoText(error),
-        },
-    }
-}
-
-/// Detects compressed files by their first bytes.
-fn packed_form(path: &Path) -> Option<&'static str> {
-    let mut start = [0; 4];
-    File::open(path).and_then(|mut file| file.read_exact(&mut start)).ok()?;
-    match start {
-        [b'P', b'K', 3, 4] => Some("a ZIP archive or a workbook"),
-        [0x1f, 0x8b, ..] => Some("packed by gzip"),
-        [b'B', b'Z', b'h', _] => Some("packed by bzip2"),
-        _ => None,
     }
 }
 

@@ -11,6 +11,8 @@ const GROUP_SIGNS: [char; 6] = [' ', '\u{a0}', '\u{2009}', '\u{202f}', '\'', 'â€
 pub(super) struct DecimalSigns {
     has_point: bool,
     has_comma: bool,
+    /// Whether a number above zero has no sign, so that the column has no fixed number of decimals.
+    has_whole: bool,
 }
 
 /// Decimal sign of a single number.
@@ -29,16 +31,32 @@ impl DecimalSigns {
     /// Collects the decimal signs of a column. Ignores text that is not a number.
     pub(super) fn of(numbers: impl Iterator<Item = impl AsRef<str>>) -> Self {
         let mut signs = Self::default();
-        for number in numbers {
-            let number = number.as_ref().trim();
-            match DecimalSign::of(mantissa(number)) {
-                DecimalSign::Known(_) if signs.parse(number).is_none() => {}
-                DecimalSign::Known('.') => signs.has_point = true,
-                DecimalSign::Known(_) => signs.has_comma = true,
-                DecimalSign::Absent | DecimalSign::Unclear(_) => {}
-            }
-        }
+        numbers.for_each(|number| signs.add(number.as_ref()));
         signs
+    }
+
+    /// Adds a further number of the column.
+    pub(super) fn add(&mut self, number: &str) {
+        let number = number.trim();
+        match DecimalSign::of(mantissa(number)) {
+            DecimalSign::Known(_) if self.parse(number).is_none() => {}
+            DecimalSign::Known('.') => self.has_point = true,
+            DecimalSign::Known(_) => self.has_comma = true,
+            DecimalSign::Absent if !self.has_whole => {
+                self.has_whole = self.parse(number).is_some_and(|number| number > 0.0);
+            }
+            DecimalSign::Absent | DecimalSign::Unclear(_) => {}
+        }
+    }
+
+    /// Takes the point for the decimal sign, unless the column has decimal commas.
+    pub(super) const fn or_point(self) -> Self {
+        Self { has_point: self.has_point || !self.has_comma, ..self }
+    }
+
+    /// Takes the comma for the decimal sign if all numbers of the column have three digits behind their sign.
+    pub(super) const fn or_comma(self) -> Self {
+        Self { has_comma: self.has_comma || !(self.has_point || self.has_whole), ..self }
     }
 
     /// Parses a number of this column. `None` for other text, and for ambiguous numbers.
@@ -72,9 +90,9 @@ impl DecimalSigns {
         }
     }
 
-    /// Returns whether a point was taken for a decimal sign without evidence from the column.
+    /// Returns whether a point would be taken for a decimal sign without evidence, as in `1.250` beside `980`.
     pub(super) fn is_guess(self, text: &str) -> bool {
-        self == Self::default()
+        self == Self { has_whole: true, ..Self::default() }
             && DecimalSign::of(mantissa(text.trim())) == DecimalSign::Unclear('.')
     }
 
@@ -111,6 +129,13 @@ impl DecimalSign {
             Self::Known(sign)
         }
     }
+}
+
+/// Says that a number has two possible values, and how to write each of them.
+pub(super) fn describe_ambiguity(number: &str) -> String {
+    // The number keeps its own sign, because a fourth decimal makes that sign the decimal sign of the whole column.
+    let whole = number.replace(['.', ','], "");
+    format!("could be thousands or decimals: write `{whole}` or `{number}0`")
 }
 
 /// Part of a number before its exponent.

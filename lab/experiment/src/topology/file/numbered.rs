@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::attribute::Attributes;
 use super::delay;
 use super::fields::words;
 use super::problem::{EdgeListProblem, Found};
@@ -38,7 +39,15 @@ fn link(raw: &mut Raw<'_>, line: &str) -> Result<(), EdgeListProblem> {
         return Err(EdgeListProblem::NoPair { found: 1 });
     };
     let (a, b) = (node(raw, a)?, node(raw, b)?);
-    raw.link(a, b, words.next().and_then(delay::value).flatten())
+    let mut attributes = Attributes::default();
+    match (words.next(), words.next()) {
+        (Some(number), Some(unit)) if delay::is_apart(number, unit) => {
+            attributes.take(raw, "weight", &format!("{number}{unit}"));
+        }
+        (weight, _) => attributes.take(raw, "weight", weight.unwrap_or_default()),
+    }
+    let delay = attributes.delay(raw)?;
+    raw.link(a, b, delay)
 }
 
 /// Kind of lines in a section of a Pajek file.
@@ -146,7 +155,12 @@ pub(super) fn read_metis(text: &str) -> Option<Raw<'static>> {
         line.split_whitespace().map(|word| word.parse().ok()).collect()
     };
     let [nodes, links] = numbers(lines.next()?)?[..] else { return None };
-    if !(2..=NODES_MAX).contains(&nodes) || lines.clone().take(nodes + 1).count() != nodes {
+    // An empty line is a node without neighbours, but editors also leave empty lines at the end.
+    let mut rest = lines.clone().skip(nodes.saturating_sub(1));
+    if !(2..=NODES_MAX).contains(&nodes)
+        || rest.next().is_none()
+        || rest.any(|line| !line.trim().is_empty())
+    {
         return None;
     }
     let mut raw = of_nodes(nodes).ok()?;
@@ -162,4 +176,19 @@ pub(super) fn read_metis(text: &str) -> Option<Raw<'static>> {
     }
     let is_mutual = both.iter().all(|(a, b)| both.contains(&(*b, *a)));
     (both.len() == 2 * links && is_mutual).then_some(raw)
+}
+
+/// Returns whether a text is a METIS file with weights, whose lines would pass for lists of neighbours.
+///
+/// The third number of such a file says whether each node has a weight (10), each link (1), or both (11).
+pub(super) fn is_weighted_metis(text: &str) -> bool {
+    let mut lines = lines(text).map(|(_, line)| line);
+    let first = lines.next().unwrap_or_default().split_whitespace();
+    let first: Option<Vec<u32>> = first.map(|word| word.parse().ok()).collect();
+    let Some(&[nodes, links, format @ (0 | 1 | 10 | 11)]) = first.as_deref() else { return false };
+    let [nodes, links, format] = [nodes, links, format].map(u64::from);
+    let count = |(rows, words): (u64, u64), line: &str| {
+        (rows + 1, words + line.split_whitespace().count() as u64)
+    };
+    lines.fold((0, 0), count) == (nodes, nodes * (format / 10) + 2 * links * (1 + format % 10))
 }

@@ -10,6 +10,9 @@ use kv_config::text_file::TextError;
 use super::{FILE_LEN_MAX, LINKS_MAX, NAME_LEN_MAX};
 use crate::topology::{DEGREE_MAX, NODES_MAX};
 
+/// Maximum number of characters of a value that a message quotes.
+const QUOTED_MAX: usize = 32;
+
 /// The end of each error that a file in an unknown format can cause.
 pub(super) const FORMATS: &str = "the supported formats are lists of links or neighbours, CSV, Markdown and latency tables, \
     GraphML, GML, DOT, Pajek, METIS, Matrix Market and node configurations";
@@ -178,6 +181,11 @@ fn counts_hint(names: [&str; 2]) -> &'static str {
     } else {
         ""
     }
+}
+
+/// Returns the start of a value that a message quotes.
+pub(super) fn shortened(value: &str) -> String {
+    value.chars().take(QUOTED_MAX).collect()
 }
 
 /// An error with its line number.

@@ -5,9 +5,14 @@ use std::borrow::Cow;
 use indexmap::{IndexMap, IndexSet};
 use kv_config::terminal::escape;
 
+use super::attribute::{Attribute, Evidence};
 use super::delay::LinkDelay;
-use super::{LINKS_MAX, NAME_LEN_MAX, problem::EdgeListProblem};
+use super::problem::{EdgeListProblem, shortened};
+use super::{LINKS_MAX, NAME_LEN_MAX};
 use crate::topology::NODES_MAX;
+
+/// Maximum number of unused columns or attributes that the remark names.
+const SKIPPED_MAX: usize = 8;
 
 /// Index of a node in the order of the file.
 pub(super) type Node = u32;
@@ -39,6 +44,12 @@ pub(super) struct Raw<'a> {
     pub(super) loops: usize,
     /// Guesses to report to the user.
     pub(super) remarks: Vec<String>,
+    /// Remark on the column or attribute that holds the delays, unless its name says so.
+    delay_remark: Option<String>,
+    /// The columns and attributes that are not used. One more than [`SKIPPED_MAX`] shows that there are further ones.
+    skipped: IndexSet<String>,
+    /// First weight that is no delay.
+    skipped_weight: Option<String>,
     /// Nodes declared by the file, in formats that require declarations.
     declared: Vec<bool>,
 }
@@ -109,6 +120,50 @@ impl<'a> Raw<'a> {
         if (1..=NAME_LEN_MAX).contains(&title.len()) {
             self.titles.push((node as usize, title));
         }
+    }
+
+    /// Records where the delays come from, for a remark unless the name means a delay or a weight.
+    pub(super) fn name_delay(&mut self, name: &str, attribute: Attribute) {
+        if self.delay_remark.is_none()
+            && !matches!(attribute.evidence, Evidence::Delay | Evidence::Weight)
+        {
+            let part = if attribute.is_round_trip { "half of " } else { "" };
+            let remark = format!("{part}`{}` was taken for the delay", escape(&shortened(name)));
+            self.delay_remark = Some(remark);
+        }
+    }
+
+    /// Records a column or an attribute that is not used.
+    pub(super) fn skip(&mut self, describe: impl FnOnce() -> String) {
+        if self.skipped.len() <= SKIPPED_MAX {
+            self.skipped.insert(describe());
+        }
+    }
+
+    /// Records a weight that is no delay, so that its link has none.
+    pub(super) fn skip_weight(&mut self, weight: &str) {
+        self.skipped_weight.get_or_insert_with(|| escape(&shortened(weight)).into_owned());
+    }
+
+    /// Takes all remarks, including those on the values that are not used.
+    pub(super) fn take_remarks(&mut self) -> Vec<String> {
+        let mut remarks = core::mem::take(&mut self.remarks);
+        remarks.extend(self.delay_remark.take());
+        let mut skipped: Vec<String> = self.skipped.drain(..).collect();
+        if let Some(further) = skipped.get_mut(SKIPPED_MAX) {
+            "others".clone_into(further);
+        }
+        match &skipped[..] {
+            [] => {}
+            [only] => remarks.push(format!("{only} was not used")),
+            [first @ .., last] => {
+                remarks.push(format!("{} and {last} were not used", first.join(", ")));
+            }
+        }
+        let describe =
+            |weight| format!("weights such as `{weight}` are no delays, and were not used");
+        remarks.extend(self.skipped_weight.take().map(describe));
+        remarks
     }
 
     /// Reports the first two names that differ only in their capitals: they may be meant as one node.

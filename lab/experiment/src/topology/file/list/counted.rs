@@ -34,14 +34,13 @@ impl RowNumbering {
         let counts = |(at, row): (usize, Row<'a>)| {
             row.fields.len() == columns
                 && row.fields[0].parse() == Ok(at)
-                && row.fields.get(3).is_none_or(|value| delay::value(value).is_some())
+                && row.fields.get(3).is_none_or(|value| delay::is_value(value))
         };
         if !(3..=4).contains(&columns) || !(start..).zip(rows()).all(counts) {
             return Self::No;
         }
         // A name after a number could also be the type of a link.
-        let is_named =
-            |row: &Row<'_>| row.fields[1..3].iter().all(|field| delay::value(field).is_none());
+        let is_named = |row: &Row<'_>| row.fields[1..3].iter().all(|field| !delay::is_value(field));
         if rows().filter(is_named).count() * 2 > rows().count() {
             return Self::Surely;
         }

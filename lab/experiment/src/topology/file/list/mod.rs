@@ -6,15 +6,16 @@
 //! munich vienna 5ms
 //! ```
 //!
-//! Fields are separated by spaces, tabs, commas, semicolons or arrows. A header can name the columns. A third column of
-//! numbers is read as the delay. `#` and `%` begin comments. A comment such as `# node 3: New York` sets the display
-//! name of node 3, as written by this program.
+//! Fields are separated by spaces, tabs, commas, semicolons or arrows. A header can name the columns. Without a header, the
+//! delay is a time with a unit, or else a number in the third column. `#` and `%` begin comments. A comment such as
+//! `# node 3: New York` sets the display name of node 3, as written by this program.
 
 mod columns;
 mod counted;
 mod delays;
 mod shape;
 mod sheet;
+mod table;
 mod top;
 
 use std::borrow::Cow;
@@ -24,7 +25,7 @@ use super::fields::{FIELDS_MAX, Fields};
 use super::problem::{EdgeListProblem, Found};
 use super::raw::Raw;
 use columns::Columns;
-use delays::DelayColumn;
+use delays::UnnamedValues;
 use shape::{Certainty, Shape};
 use sheet::{Row, Sheet};
 use top::FirstRow;
@@ -63,7 +64,7 @@ fn read_sheet<'a>(text: &'a str, sheet: Sheet<'a>) -> Result<Raw<'a>, Found> {
         return Err((Some(row.line), EdgeListProblem::OpenQuote));
     }
     let mut raw = match top::header(sheet)? {
-        Some((rows, columns)) => table(|| sheet.rows().skip(rows), columns)?,
+        Some((rows, columns)) => table::read(sheet, rows, &columns)?,
         None => without_header(sheet)?,
     };
     raw.drop_decimals();
@@ -75,38 +76,6 @@ fn read_sheet<'a>(text: &'a str, sheet: Sheet<'a>) -> Result<Raw<'a>, Found> {
     Ok(raw)
 }
 
-fn table<'a, Rows: Iterator<Item = Row<'a>>>(
-    rows: impl Fn() -> Rows,
-    columns: Columns,
-) -> Result<Raw<'a>, Found> {
-    let mut raw = Raw::default();
-    raw.remarks.extend(columns.remark);
-    let total = rows().last().filter(|row| is_total(row, columns.ends)).map(|row| row.line);
-    raw.remarks.extend(total.map(|line| format!("line {line} was taken for a total")));
-    let rows = || rows().filter(|row| Some(row.line) != total);
-    let mut delays =
-        columns.delay.map_or_else(DelayColumn::default, |(at, _)| DelayColumn::new(rows(), at));
-    for Row { line, mut fields, .. } in rows() {
-        let delay = columns.delay.and_then(|(at, attribute)| {
-            let value = fields.get(at).filter(|value| !value.is_empty())?;
-            delays.read(line, value, attribute)
-        });
-        let mut end = |at: usize| fields.get_mut(at).map(core::mem::take).unwrap_or_default();
-        let [a, b] = columns.ends.map(&mut end);
-        link(&mut raw, a, b, delay).map_err(|problem| (Some(line), problem))?;
-    }
-    raw.remarks.extend(delays.remarks());
-    Ok(raw)
-}
-
-/// Returns whether a row is the sum or average that a spreadsheet has below a column.
-fn is_total(row: &Row<'_>, ends: [usize; 2]) -> bool {
-    const LABELS: [&str; 8] =
-        ["", "total", "sum", "average", "mean", "summe", "gesamt", "ergebnis"];
-    let [a, b] = ends.map(|at| row.fields.get(at).map_or("", |cell| cell.trim_end_matches(':')));
-    (a.is_empty() || b.is_empty()) && LABELS.contains(&format!("{a}{b}").to_lowercase().as_str())
-}
-
 /// Reads a list whose first lines may be titles or counts.
 fn without_header(sheet: Sheet<'_>) -> Result<Raw<'_>, Found> {
     let line_of = |row| sheet.rows().nth(row).map_or(0, |row: Row<'_>| row.line);
@@ -115,7 +84,7 @@ fn without_header(sheet: Sheet<'_>) -> Result<Raw<'_>, Found> {
         (0..titles).map(|row| format!("line {} was taken for a heading", line_of(row))).collect();
     let has_counts = top::counts_longer(sheet.rows().skip(titles));
     if has_counts {
-        remarks.push(format!("line {} {}", line_of(titles), FirstRow::Counts));
+        remarks.push(counts_remark(line_of(titles)));
     }
     let start = titles + usize::from(has_counts);
     let (mut raw, shape) = match pairs(sheet.rows().skip(start))? {
@@ -125,33 +94,44 @@ fn without_header(sheet: Sheet<'_>) -> Result<Raw<'_>, Found> {
             if top::has_lone_counts(sheet, start, shape)
                 || top::has_inexact_counts(sheet, start, shape)
             {
-                let reason = "this line seems to count nodes or links: put a `#` before each line that is not a \
-                              link, or write lists of neighbours as `1: 2 3`";
-                return Err((Some(line_of(start)), malformed(reason)));
+                let reason = format!(
+                    "line {} seems to hold counts of nodes or links: put a `#` before each line that is not a link, \
+                     or write lists of neighbours as `1: 2 3`",
+                    line_of(start)
+                );
+                return Err((Some(line_of(start)), malformed(&reason)));
             }
             if matches!(shape, Shape::Links(_))
                 && let Some(found) = shape::tagged(sheet.rows().skip(start))
             {
                 return Err((Some(line_of(start)), EdgeListProblem::NoPair { found }));
             }
-            (list(|| sheet.rows().skip(start), shape)?, shape)
+            (list(sheet, start, shape)?, shape)
         }
     };
     if !has_counts && !sheet.has_heads() && !matches!(shape, Shape::Counted(_)) {
-        match sheet.rows().nth(start).and_then(|first| FirstRow::of(&first, &raw)) {
-            Some(meaning) => {
-                if meaning != FirstRow::Unclear {
-                    raw = list(|| sheet.rows().skip(start + 1), shape)?;
-                }
-                remarks.push(format!("line {} {meaning}", line_of(start)));
-            }
-            None => remarks.extend(top::warn_of_counts(sheet, start)),
+        let line = line_of(start);
+        let remark = match sheet.rows().nth(start).and_then(|first| FirstRow::of(&first, &raw)) {
+            Some(FirstRow::Header) => Some(format!(
+                "line {line} was taken for a heading: if it is a link, put `source target` above it"
+            )),
+            Some(FirstRow::Counts) => Some(counts_remark(line)),
+            Some(FirstRow::Unclear) => return Err(top::doubtful_counts(line, None)),
+            None => top::check_counts(sheet, start).map(|()| None)?,
+        };
+        if let Some(remark) = remark {
+            raw = list(sheet, start + 1, shape)?;
+            remarks.push(remark);
         }
     }
     remarks.extend(shape.remark().map(str::to_owned));
     remarks.append(&mut raw.remarks);
     raw.remarks = remarks;
     Ok(raw)
+}
+
+fn counts_remark(line: usize) -> String {
+    format!("line {line} was taken for the numbers of nodes and links")
 }
 
 /// Reads rows of exactly two nodes. `None` if there are others.
@@ -168,46 +148,27 @@ fn pairs<'a>(rows: impl Iterator<Item = Row<'a>>) -> Result<Option<Raw<'a>>, Fou
     Ok(Some(raw))
 }
 
-fn list<'a, Rows: Iterator<Item = Row<'a>>>(
-    rows: impl Fn() -> Rows,
-    shape: Shape,
-) -> Result<Raw<'a>, Found> {
+/// Reads the rows from `start` on.
+fn list(sheet: Sheet<'_>, start: usize, shape: Shape) -> Result<Raw<'_>, Found> {
+    let rows = || sheet.rows().skip(start);
     let mut raw = Raw::default();
-    let mut delays = match shape {
-        Shape::Links(_) => DelayColumn::new(rows(), 2),
-        Shape::Counted(_) => DelayColumn::new(rows(), 3),
-        Shape::Neighbors(_) => DelayColumn::default(),
-    };
+    let first = usize::from(matches!(shape, Shape::Counted(_)));
+    let has_values = !matches!(shape, Shape::Neighbors(_));
+    let mut values = has_values.then(|| UnnamedValues::new(sheet, rows(), first + 2));
     for row in rows() {
         let line = row.line;
-        let read = match shape {
+        let read = match &mut values {
             _ if row.fields.len() >= FIELDS_MAX => Err(EdgeListProblem::TooManyNodes),
-            Shape::Links(_) => pair(&mut raw, row, &mut delays),
-            Shape::Counted(_) => {
-                let fields = row.fields.into_iter().skip(1).collect();
-                pair(&mut raw, Row { fields, ..row }, &mut delays)
-            }
-            Shape::Neighbors(_) => neighbors(&mut raw, row.fields),
+            Some(values) => values.read(&mut raw, &row).and_then(|delay| {
+                let mut ends = row.fields.into_iter().skip(first);
+                let [a, b] = [(); 2].map(|()| ends.next().unwrap_or_default());
+                link(&mut raw, a, b, delay)
+            }),
+            None => neighbors(&mut raw, row.fields),
         };
         read.map_err(|problem| (Some(line), problem))?;
     }
-    raw.remarks.extend(delays.remarks());
     Ok(raw)
-}
-
-fn pair<'a>(
-    raw: &mut Raw<'a>,
-    row: Row<'a>,
-    delays: &mut DelayColumn,
-) -> Result<(), EdgeListProblem> {
-    let found = row.fields.len();
-    let mut fields = row.fields.into_iter();
-    let (a, b) = (fields.next().unwrap_or_default(), fields.next().unwrap_or_default());
-    // Any text after a number is not a node.
-    let delay = fields
-        .next()
-        .map(|field| delays.value(row.line, &field).ok_or(EdgeListProblem::NoPair { found }));
-    link(raw, a, b, delay.transpose()?.flatten())
 }
 
 fn link<'a>(

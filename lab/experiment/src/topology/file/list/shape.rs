@@ -8,6 +8,7 @@ use indexmap::IndexSet;
 use super::counted::RowNumbering;
 use super::sheet::{Row, Sheet};
 use crate::topology::NODES_MAX;
+use crate::topology::file::delay;
 use crate::topology::file::raw::without_decimals;
 
 /// Minimum number of lines for a conclusion.
@@ -57,6 +58,9 @@ impl Shape {
         let is_head = |field: &Cow<'_, str>| heads.contains(field);
         let is_closed = rows().all(|row| row.fields.iter().all(is_head));
         let has_many = lengths.last() > Some(&3);
+        // Values such as `40ms` and `10Mbit` are no neighbours, even if some links lack them.
+        let has_quantities =
+            || rows().any(|row| row.fields.iter().any(|it| !is_head(it) && delay::is_quantity(it)));
         match (is_closed, lengths.len() == 1) {
             // Numbers could still be weights that some links lack.
             (true, false) if lengths.iter().eq(&[2, 3]) && uneven(rows).is_some() => {
@@ -72,7 +76,7 @@ impl Shape {
             },
             (false, false) => match uneven(rows) {
                 Some(shape) => shape,
-                None if has_many => Self::Neighbors(Certainty::Guessed),
+                None if has_many && !has_quantities() => Self::Neighbors(Certainty::Guessed),
                 None => links(),
             },
             (false, true) => links(),

@@ -12,6 +12,8 @@ use crate::topology::file::records::{SEPARATORS, records};
 const SAMPLE_LINES: usize = 1_000;
 /// Maximum number of differing lines in the sample, such as titles and headers.
 const OTHERS_MAX: usize = 3;
+/// Number of words behind a link that are examined for a decimal comma.
+const VALUES_MAX: usize = 4;
 /// Signs between the two nodes of a link. Longer ones come first.
 const ARROWS: [&str; 9] = ["<->", "-->", "->", "--", "=>", "→", " – ", " — ", " - "];
 
@@ -21,7 +23,7 @@ pub(super) struct Sheet<'a> {
     text: &'a str,
     style: Style,
     brackets: Brackets,
-    /// Whether two additional fields after a link are a delay with its unit: `12 ms`.
+    /// Whether a number and a unit behind a link are one value: `12 ms`.
     has_units: bool,
 }
 
@@ -94,8 +96,10 @@ impl<'a> Sheet<'a> {
         sample.iter_mut().for_each(|line| *line = brackets.contents(line).unwrap_or(line));
         let style = Style::of(&sample)?;
         let rows = sample.iter().map(|line| style.fields(style.bare(line)));
+        // A title or a header has no values, and so no units either.
+        let rows = rows.skip_while(|fields| !fields.iter().any(|field| delay::is_value(field)));
         let has_units = matches!(style, Style::Blanks | Style::Any)
-            && rows.filter(|fields| fields.len() > 3).all(|fields| ends_with_unit(&fields));
+            && rows.filter(|fields| fields.len() > 3).all(|fields| has_unit(&fields));
         Ok(Self { text, style, brackets, has_units })
     }
 
@@ -135,6 +139,17 @@ impl<'a> Sheet<'a> {
             && self.rows().any(|row| row.line == line && row.has_empty_field())
     }
 
+    pub(super) fn is_separated_by(self, mark: char) -> bool {
+        self.style == Style::Mark(mark)
+    }
+
+    /// Returns whether the line with this number and the next one begin with a quote, and no comma or semicolon separates
+    /// the cells. R's `write.table` writes its header and its row names so.
+    pub(super) fn is_quoted_as_by_r(self, line: usize) -> bool {
+        matches!(self.style, Style::Blanks | Style::Mark('\t'))
+            && self.text.lines().skip(line - 1).take(2).all(|line| line.starts_with('"'))
+    }
+
     /// Returns whether each line contains a node with all its neighbours.
     pub(super) fn has_heads(&self) -> bool {
         matches!(self.style, Style::Colon(_))
@@ -146,9 +161,8 @@ impl<'a> Sheet<'a> {
             let text = content(text)?;
             let text = self.style.bare(self.brackets.contents(text).unwrap_or(text));
             let mut fields = self.style.fields(text);
-            if self.has_units && ends_with_unit(&fields) {
-                let unit = fields.pop().unwrap_or_default();
-                fields[2].to_mut().push_str(&unit);
+            if self.has_units && fields.len() > 3 {
+                fields = join_units(fields);
             }
             let is_open = fields.iter().any(|field| field.starts_with('"'))
                 && text.matches('"').count() % 2 == 1;
@@ -240,9 +254,24 @@ impl Style {
     }
 }
 
-/// Returns whether a line contains a link and its delay, with a space before the unit.
-fn ends_with_unit(fields: &Fields<'_>) -> bool {
-    matches!(&fields[..], [_, _, number, unit] if delay::is_apart(number, unit))
+/// Returns whether a line has a value with a unit behind its link, with or without a space between the two.
+fn has_unit(fields: &Fields<'_>) -> bool {
+    fields[2..].iter().any(|field| delay::is_quantity(field))
+        || fields[2..].windows(2).any(|pair| delay::is_apart(&pair[0], &pair[1]))
+}
+
+/// Joins each number behind a link with the unit that follows it.
+fn join_units(fields: Fields<'_>) -> Fields<'_> {
+    let mut joined = Fields::new();
+    for field in fields {
+        match &mut joined[..] {
+            [_, _, .., number] if delay::is_apart(number, &field) => {
+                number.to_mut().push_str(&field)
+            }
+            _ => joined.push(field),
+        }
+    }
+    joined
 }
 
 /// Returns whether a field consists of several numbers.
@@ -309,15 +338,14 @@ fn without_attributes(line: &str) -> &str {
         .map_or(line, |(line, _)| line.trim_end_matches([';', ',', ' ', '\t']))
 }
 
-/// Returns whether a separator is a decimal comma or similar in the last of three words: `a b 0,5`.
+/// Returns whether a separator is a decimal comma or similar in the words behind a link: `a b 0,5` or `a b 0,5 ms`.
 fn is_decimal(line: &str, mark: char) -> bool {
-    match line.split_whitespace().take(4).collect::<Vec<_>>()[..] {
-        [a, b, _] => !a.contains(mark) && !b.contains(mark),
-        [a, b, number, unit] => {
-            delay::is_apart(number, unit) && !a.contains(mark) && !b.contains(mark)
-        }
-        _ => false,
-    }
+    let words: Vec<_> = line.split_whitespace().take(VALUES_MAX + 2).collect();
+    let [a, b, values @ ..] = &words[..] else { return false };
+    let has_unit = values.iter().any(|value| delay::is_quantity(value))
+        || values.windows(2).any(|pair| delay::is_apart(pair[0], pair[1]));
+    let are_values = || values.iter().all(|value| !value.contains(mark) || delay::is_value(value));
+    !a.contains(mark) && !b.contains(mark) && (values.len() == 1 || has_unit && are_values())
 }
 
 /// Replaces all quoted names by the same word, so that their contents do not count as separators.

@@ -1,6 +1,5 @@
 //! Detection of lines above the links: titles, a header, or the numbers of nodes and links.
 
-use core::fmt;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
@@ -9,7 +8,8 @@ use super::counted::RowNumbering;
 use super::shape::{Certainty, Shape};
 use super::sheet::{Row, Sheet};
 use crate::topology::NODES_MAX;
-use crate::topology::file::delay::{self, Attribute};
+use crate::topology::file::attribute::{Attribute, Evidence};
+use crate::topology::file::delay;
 use crate::topology::file::groups::Groups;
 use crate::topology::file::problem::{EdgeListProblem, Found};
 use crate::topology::file::raw::{Link, Raw};
@@ -23,15 +23,13 @@ const LINKS_MIN: usize = 2;
 pub(super) fn header(sheet: Sheet<'_>) -> Result<Option<(usize, Columns)>, Found> {
     for (rows, row) in (1..).zip(sheet.rows().take(TITLES_MAX + 1)) {
         let next = sheet.rows().nth(rows);
-        if let Some(columns) = Columns::of(&row.fields)
-            && is_apart(sheet, rows - 1, columns.ends.iter().map(|&at| &*row.fields[at]))
-        {
+        if let Some(columns) = known_header(sheet, rows - 1, &row) {
             if let Some(names) = next.as_ref().and_then(|next| with_units(&row, next, columns.ends))
             {
                 return Ok(Some((rows + 1, Columns::with_ends(columns.ends, &names))));
             }
-            let has_row_names = next.is_some_and(|next| next.fields.len() == row.fields.len() + 1);
-            return Ok(Some((rows, if has_row_names { columns.shifted() } else { columns })));
+            let is_shifted = has_row_names(sheet, rows, &row, columns.ends)?;
+            return Ok(Some((rows, if is_shifted { columns.shifted() } else { columns })));
         }
         if rows == 1
             && has_index(sheet)
@@ -49,7 +47,7 @@ pub(super) fn header(sheet: Sheet<'_>) -> Result<Option<(usize, Columns)>, Found
         }
         // In an unknown language, a header has words where the next row has numbers.
         let delay = row.fields.iter().position(|name| Attribute::of(name).is_some()).unwrap_or(2);
-        let is_value = |row: &Row<'_>| Some(delay::value(row.fields.get(delay)?).is_some());
+        let is_value = |row: &Row<'_>| Some(delay::is_value(row.fields.get(delay)?));
         if (is_value(&row), next.and_then(|next| is_value(&next))) == (Some(false), Some(true))
             && is_title(sheet, rows - 1, &row)
         {
@@ -61,6 +59,62 @@ pub(super) fn header(sheet: Sheet<'_>) -> Result<Option<(usize, Columns)>, Found
     Ok(None)
 }
 
+/// Reads the row with this index as a header whose names for the two ends are known. `None` if those may be nodes.
+fn known_header(sheet: Sheet<'_>, at: usize, row: &Row<'_>) -> Option<Columns> {
+    // Nodes can be called `node1` and `node2` as well, but no node is called `delay_ms`.
+    let is_delay = |name: &Cow<'_, str>| {
+        Attribute::of(name).is_some_and(|attribute| attribute.evidence != Evidence::Mention)
+    };
+    let names_delay = || row.fields.iter().any(is_delay);
+    let are_apart = |columns: &Columns| {
+        names_delay() || is_apart(sheet, at, columns.ends.iter().map(|&end| &*row.fields[end]))
+    };
+    let has_rows = sheet.rows().nth(at + 1).is_some();
+    Columns::of(&row.fields).filter(are_apart).or_else(|| {
+        Columns::of_pair(&row.fields)
+            .filter(|_| has_rows && (names_delay() || is_title(sheet, at, row)))
+    })
+}
+
+/// Returns whether the rows from `start` on begin with a name of their own, for which the header has no cell. R and
+/// pandas print such tables.
+///
+/// The rows are also longer than the header if the last column lacks a heading. So the first cells must look like the
+/// names of rows, and a table of numbers that fits both readings is refused.
+fn has_row_names(
+    sheet: Sheet<'_>,
+    start: usize,
+    header: &Row<'_>,
+    ends: [usize; 2],
+) -> Result<bool, Found> {
+    let rows = || sheet.rows().skip(start);
+    let is_quoted = sheet.is_quoted_as_by_r(header.line);
+    let mut names = BTreeSet::new();
+    let has_own_name = |mut row: Row<'_>| {
+        let name = row.fields.swap_remove(0);
+        (is_quoted || name.parse::<u64>().is_ok()) && names.insert(name.into_owned())
+    };
+    let is_longer = rows().next().is_some_and(|row| row.fields.len() == header.fields.len() + 1);
+    if !is_longer || !rows().all(has_own_name) {
+        return Ok(false);
+    }
+    let has_words = |row: Row<'_>| {
+        ends.iter().all(|at| row.fields.get(at + 1).is_some_and(|cell| !delay::is_value(cell)))
+    };
+    if rows().any(|row| row.fields.get(2).is_some_and(|cell| delay::is_quantity(cell))) {
+        return Ok(false);
+    }
+    if is_quoted || rows().any(has_words) || RowNumbering::of(rows) >= RowNumbering::Probably {
+        return Ok(true);
+    }
+    let reason = format!(
+        "line {} has fewer headings than the rows have cells: give every column a heading, such as `weight` for a last \
+         column or `row` for a first one",
+        header.line
+    );
+    Err((Some(header.line), super::malformed(&reason)))
+}
+
 /// Adds the units in the row below a header to its names. `None` if that row names a node, or no unit of time.
 fn with_units<'a>(
     header: &Row<'a>,
@@ -70,7 +124,8 @@ fn with_units<'a>(
     let cell = |at: usize| below.fields.get(at).filter(|cell| !cell.is_empty());
     let is_unit = |cell: &Cow<'_, str>| {
         let is_word = !cell.is_empty() && !cell.contains(char::is_numeric);
-        is_word && Attribute::of(&format!("delay ({cell})")).is_some()
+        let attribute = Attribute::of(&format!("delay ({cell})"));
+        is_word && attribute.is_some_and(|it| it.evidence == Evidence::Delay)
     };
     let join = |(at, name): (usize, &Cow<'a, str>)| match cell(at).filter(|cell| is_unit(cell)) {
         Some(unit) if !name.contains(&format!("({unit})")) => format!("{name} ({unit})").into(),
@@ -115,7 +170,7 @@ fn is_labelled_count(sheet: Sheet<'_>, at: usize, row: &Row<'_>) -> bool {
 
 /// Returns whether a row contains words, and shares no field with another row.
 fn is_title(sheet: Sheet<'_>, at: usize, row: &Row<'_>) -> bool {
-    let has_words = row.fields.iter().any(|field| delay::value(field).is_none());
+    let has_words = row.fields.iter().any(|field| !delay::is_value(field));
     has_words && is_apart(sheet, at, row.fields.iter().map(AsRef::as_ref))
 }
 
@@ -201,33 +256,54 @@ pub(super) fn has_inexact_counts(sheet: Sheet<'_>, start: usize, shape: Shape) -
     [a, b].contains(&nodes.len()) && below().any(|mut row| !heads.insert(row.fields.swap_remove(0)))
 }
 
-/// Returns a warning if the row at `start` may hold the numbers of nodes and links, although it was read as part of the network.
+/// Refuses a list whose row at `start` may hold the numbers of nodes and links, although it also fits the network.
 ///
 /// The inputs of shortest-path programs also name a source, and perhaps a target, either after the counts or on a shorter
 /// last line. A first row such as `14 21 1` is a valid link with a weight too, so only the user can decide.
-pub(super) fn warn_of_counts(sheet: Sheet<'_>, start: usize) -> Option<String> {
-    let first = sheet.rows().nth(start).filter(|row| row.fields.len() <= 4)?;
-    let numbers: Vec<usize> =
-        first.fields.iter().map(|it| it.parse().ok()).collect::<Option<_>>()?;
-    let &[a, b, ..] = &numbers[..] else { return None };
+pub(super) fn check_counts(sheet: Sheet<'_>, start: usize) -> Result<(), Found> {
+    let Some(first) = sheet.rows().nth(start).filter(|row| row.fields.len() <= 4) else {
+        return Ok(());
+    };
+    let numbers: Option<Vec<usize>> = first.fields.iter().map(|it| it.parse().ok()).collect();
+    let Some([a, b, further @ ..]) = numbers.as_deref() else { return Ok(()) };
+    let (a, b) = (*a, *b);
     let below = || sheet.rows().skip(start + 1);
-    let width = below().next()?.fields.len();
+    let width = below().next().map_or(0, |row| row.fields.len());
     let source = below().last().filter(|row| row.fields.len() < width).map(|row| row.line);
     let links = || below().filter(|row| Some(row.line) != source);
-    let nodes: BTreeSet<_> = links().flat_map(|row| row.fields.into_iter().take(2)).collect();
-    let (nodes, links) = (nodes.len(), links().count());
+    // If the same link follows anyway, both readings give the same network.
+    let is_same = |row: Row<'_>| {
+        row.fields.len() == 2 && row.fields.iter().all(|it| first.fields.contains(it))
+    };
+    if further.is_empty() && links().any(is_same) {
+        return Ok(());
+    }
+    let ids: BTreeSet<_> = links().flat_map(|row| row.fields.into_iter().take(2)).collect();
+    let (nodes, links) = (ids.len(), links().count());
     // A count may include nodes without links, count each link in both directions, or come in the other order.
-    let may_count =
+    let is_count =
         a >= nodes && b == links || [a, b] == [nodes, 2 * links] || [a, b] == [links, nodes];
-    (may_count && links > LINKS_MIN).then(|| {
-        let also = source.map_or_else(String::new, |line| {
-            format!(", and before line {line} if that names a source")
-        });
-        format!(
-            "line {} may hold the numbers of nodes and links: if so, put a `#` before it{also}",
-            first.line
-        )
-    })
+    // A sparse matrix begins with the numbers of its rows, columns and entries.
+    let is_matrix_size = a == b && a >= nodes && further == [links];
+    // After an edit of the links, their count is out of date. As a node, it would lie far beyond all others.
+    let is_stale = a == nodes
+        && b > nodes + 1
+        && ids.iter().all(|id| id.parse().is_ok_and(|id: usize| id <= nodes));
+    if (is_count || is_matrix_size || is_stale) && links > LINKS_MIN {
+        return Err(doubtful_counts(first.line, source));
+    }
+    Ok(())
+}
+
+/// Builds the error for a first line that may be counts or a link. `source` is a last line that may name a source.
+pub(super) fn doubtful_counts(line: usize, source: Option<usize>) -> Found {
+    let also = source.map(|line| format!(", and before line {line} if that names a source"));
+    let reason = format!(
+        "line {line} may hold the counts of nodes and links: if so, put a `#` before it{}; if it is a link, move it to \
+         the end",
+        also.unwrap_or_default()
+    );
+    (Some(line), super::malformed(&reason))
 }
 
 /// Meaning of a first row with two fields that may not be a link.
@@ -270,8 +346,13 @@ impl FirstRow {
                 // Nodes without links may be included in the count, and some programs write the number of links first.
                 // With few links, this would often be a coincidence.
                 let is_odd = || a >= nodes && are_links(b) || b == nodes && are_links(a);
-                let may_be_counts =
-                    a == nodes && are_links(b) || others.len() > LINKS_MIN && is_odd();
+                let are_numbered =
+                    || raw.ids.iter().all(|id| id.parse().is_ok_and(|id: usize| id <= a));
+                let may_be_counts = if others.len() > LINKS_MIN {
+                    is_odd()
+                } else {
+                    a == nodes && are_links(b) && are_numbered()
+                };
                 let is_known = || others.iter().any(|other| other.both() == link.both());
                 (may_be_counts && !is_known()).then_some(Self::Unclear)
             }
@@ -282,19 +363,5 @@ impl FirstRow {
             }
             _ => None,
         }
-    }
-}
-
-impl fmt::Display for FirstRow {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Header => {
-                "was taken for a heading: if it is a link, put `source target` above it"
-            }
-            Self::Counts => "was taken for the numbers of nodes and links",
-            Self::Unclear => {
-                "was read as a link: if it has the numbers of nodes and links, put a `#` before it"
-            }
-        })
     }
 }

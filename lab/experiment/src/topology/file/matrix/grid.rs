@@ -5,13 +5,12 @@ use kv_config::terminal::escape;
 use super::caption::Meaning;
 use super::cell::{self, Cells};
 use crate::topology::file::delay;
-use crate::topology::file::number::DecimalSigns;
+use crate::topology::file::number::{DecimalSigns, describe_ambiguity};
+use crate::topology::file::problem::shortened;
 use crate::topology::round_trips::Row;
 
 /// Maximum round trip, in milliseconds: twice the maximum of a uniform delay.
 const ROUND_TRIP_MS_MAX: f64 = 120_000.0;
-/// Maximum number of characters of a cell that an error quotes.
-const QUOTED_MAX: usize = 24;
 
 /// The line of an error, if there is one, and a reason that names the fix.
 pub(super) type TableError = (Option<usize>, String);
@@ -84,13 +83,17 @@ impl Grid<'_> {
         let mut rows: Vec<Row> = self.sites.iter().map(empty).collect();
         for row in &self.rows {
             rows[row.site].line = row.line;
+            // Programs write bare numbers between blanks, and never separate thousands. The folder of an experiment
+            // keeps its round trips in that form.
+            let is_bare = row.separator == ' ' && !self.has_names();
+            let signs = if is_bare { signs.or_point() } else { signs };
             for (column, text) in
                 layout.columns(self.columns.len(), self.diagonal(row)).zip(&row.cells)
             {
                 let Some(site) = self.columns[column] else { continue };
                 rows[row.site].micros[site] =
                     parse(text, row.separator, signs, meaning).map_err(|fault| {
-                        let quoted: String = text.chars().take(QUOTED_MAX).collect();
+                        let quoted = shortened(text);
                         let column = match self.sites[site].as_str() {
                             "" => (column + 1).to_string(),
                             name => format!("`{}`", escape(name)),
@@ -180,9 +183,8 @@ fn parse(
     let number = match signs.parse(number) {
         // Spreadsheets separate by semicolons where the comma is the decimal sign.
         None if separator == ';' => number.replace(',', ".").parse().ok(),
-        None if signs.is_ambiguous(number) => {
-            let [whole, decimal] = ["", "."].map(|sign| number.replace(['.', ','], sign));
-            return Err(format!("could be thousands or decimals: write `{whole}` or `{decimal}0`"));
+        _ if signs.is_ambiguous(number) || signs.is_guess(number) => {
+            return Err(describe_ambiguity(number));
         }
         parsed => parsed,
     };

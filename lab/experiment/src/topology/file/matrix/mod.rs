@@ -23,12 +23,10 @@ mod plain;
 use core::time::Duration;
 use std::path::Path;
 
-use kv_config::text_file;
-
 use super::delay::LinkDelay;
 use super::problem::{EdgeListProblem, Found};
 use super::raw::Raw;
-use super::{FILE_LEN_MAX, composed};
+use super::text;
 use crate::topology::round_trips::{RoundTrips, RoundTripsError};
 use grid::{Grid, Matrix};
 
@@ -40,10 +38,14 @@ impl RoundTrips {
     ///
     /// [`RoundTripsError`] if the file cannot be read, or if a cell is no time or cannot be assigned to two hosts.
     pub fn read(path: &Path) -> Result<Self, RoundTripsError> {
-        let text = text_file::read_commented(path, FILE_LEN_MAX, b"#").map_err(|error| {
-            RoundTripsError { path: path.to_owned(), line: None, reason: error.to_string() }
+        let (text, remark) = text::read(path, b"#").map_err(|error| RoundTripsError {
+            path: path.to_owned(),
+            line: None,
+            reason: error.to_string(),
         })?;
-        Self::parse(path, &composed(&text))
+        let mut round_trips = Self::parse(path, &text::composed(&text))?;
+        round_trips.remarks.extend(remark);
+        Ok(round_trips)
     }
 
     fn parse(path: &Path, text: &str) -> Result<Self, RoundTripsError> {

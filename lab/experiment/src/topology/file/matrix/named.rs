@@ -69,7 +69,9 @@ impl<'a> NamedTable<'a> {
         let (&(header_line, header), body) = lines.split_first()?;
         let mut header = cell::split(header, separator);
         header.truncate(cell::trimmed(&header).len());
-        if !(2..=SITES_MAX).contains(&header.len()) || !may_be_header(&header) {
+        if !(2..=SITES_MAX).contains(&header.len())
+            || !(may_be_header(&header) || separator == ' ' && numbers_rows(&header, body))
+        {
             return None;
         }
         let names = name_column(body, separator).filter(|&at| at < header.len()).unwrap_or(0);
@@ -327,9 +329,20 @@ fn may_be_header(cells: &[Cow<'_, str>]) -> bool {
     let (corner, names) = (&cells[0], &cells[1..]);
     let counts_from =
         |first: usize| (first..).zip(names).all(|(number, name)| name.parse() == Ok(number));
-    let words = names.iter().filter(|it| cell::is_word(it)).count();
-    words > names.iter().filter(|it| cell::is_time(it)).count()
+    // A row such as `a, 5ms, 7ms` is also tried between blanks, where each time keeps its comma.
+    let bare = || names.iter().map(|name| name.trim_end_matches([',', ';']));
+    bare().filter(|it| cell::is_word(it)).count() > bare().filter(|it| cell::is_time(it)).count()
         || (corner.is_empty() || cell::is_word(corner)) && (counts_from(0) || counts_from(1))
+}
+
+/// Returns whether a header consists of the numbers with which the lines begin. Between blanks, the empty corner of such a
+/// table is invisible.
+fn numbers_rows(header: &[Cow<'_, str>], body: &[(usize, &str)]) -> bool {
+    let begins = |(number, (_, line)): (&Cow<'_, str>, &(usize, &str))| {
+        let cells = cell::split(line, ' ');
+        cells.len() == header.len() + 1 && cells[0] == *number
+    };
+    header.len() > 2 && body.len() == header.len() && header.iter().zip(body).all(begins)
 }
 
 /// Finds the column with the names, which holds the first word of the first rows.

@@ -1,5 +1,7 @@
 //! Latency tables as people publish them.
 
+use kv_config::text_file;
+
 use super::*;
 use crate::topology::file::{Fit, ParsedNetwork};
 
@@ -85,6 +87,9 @@ fn further_nodes_share_the_hosts_in_turn() {
 fn a_written_matrix_reads_back() {
     let matrix = parse("0 0.086 -\n2984.1 0 7\n119999.999 7 0\n").unwrap();
     assert_eq!(parse(&matrix.to_text()).unwrap(), matrix);
+    // In any other form, these numbers would be ambiguous.
+    let matrix = parse("0 1.2520\n980 0\n").unwrap();
+    assert_eq!(parse(&matrix.to_text()).unwrap(), matrix);
 }
 
 fn network(text: &str) -> ParsedNetwork {
@@ -161,6 +166,7 @@ fn tables_are_read_as_they_are_published() {
         "Code;Region;c;b;a\na;Ohio;4;2;\nb;Oslo;6;;2\nc;Rome;;6;4\n",
         ",,,a,b,c\nUS,Ohio,a,,2,4\nEU,Oslo,b,2,,6\nEU,Rome,c,4,6,\n",
         ",1,2,3\n1,,2,4\n2,2,,6\n3,4,6,\n",
+        "  0 1 2\n0 0 2 4\n1 2 0 6\n2 4 6 0\n",
         ",2,4\n2,,6\n4,6,\n",
         "one-way\n- 1 2\n1 - 3\n2 3 -\n",
     ] {

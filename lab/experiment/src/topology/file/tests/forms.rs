@@ -118,6 +118,9 @@ fn metis_has_the_neighbours_of_each_node_in_its_line() {
     let text = "4 5\n2 3 4\n1 3\n1 2 4\n1 3\n";
     assert_eq!(links(text), ["1-2", "1-3", "1-4", "2-3", "3-4"]);
     assert_eq!(told(text), "links.txt: 4 nodes, 5 links");
+    assert_eq!(links(&format!("{text}\n\n")), links(text));
+    let weighted = refusal("3 2 1\n2 7\n1 7 3 9\n2 9\n");
+    assert!(weighted.contains("is METIS with a third number behind the counts"), "{weighted}");
 }
 
 #[test]

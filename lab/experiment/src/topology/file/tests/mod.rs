@@ -5,9 +5,11 @@ use core::time::Duration;
 use super::*;
 use crate::topology::{DEGREE_MAX, NODES_MAX};
 
+mod doubts;
 mod forms;
 mod lists;
 mod roundtrip;
+mod saved;
 
 const PATH: &str = "links.txt";
 
