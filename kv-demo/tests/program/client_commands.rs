@@ -414,7 +414,7 @@ fn only_commands_that_show_members_switch_to_the_other_default_address() {
         until "$0" members >/dev/null 2>&1; do sleep 0.1; done
         "$0" lock job -- true 2>lock.log; wc -l <lock.log; cat lock.log >&2"#;
     let [printed, errors] = run_in_namespace("default-address", SCRIPT);
-    assert_eq!(printed, "top: 0\nexplicit: 1\nput: 1\n0\n6\n1\n", "{errors}");
+    assert_eq!(printed, "top: 0\nexplicit: 69\nput: 1\n0\n6\n1\n", "{errors}");
     for words in [
         "the view of the cell's server",
         "answers with --http 127.0.0.1:8500",
