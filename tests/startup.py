@@ -106,7 +106,8 @@ def commands_stop(context: Context) -> None:
             )
             with silent.accept()[0]:
                 process.send_signal(signal.SIGTERM)
-                expect_exit(process, EXIT_INTERRUPTED)
+                # `lock` dies by the signal, as its command would.
+                expect_exit(process, -signal.SIGTERM if name == "lock" else EXIT_INTERRUPTED)
 
 
 def named_seeds(context: Context) -> None:

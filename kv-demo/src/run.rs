@@ -5,13 +5,16 @@
 //! process deregisters the service at once and kills the command if it does not end.
 
 use std::io;
-#[cfg(not(target_os = "linux"))]
-use std::process::Command;
-use std::process::{Child, ExitStatus};
+use std::process::{Command, ExitStatus};
+use std::sync::mpsc::{self, Receiver};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use kv_admin::members::{NodeClient, RequestError};
 use kv_admin::services::{self, RENEW_EVERY, ServiceDefinition};
+use kv_config::child::{self, Job, POLL_INTERVAL, Signal};
+#[cfg(target_os = "linux")]
+use kv_config::child::{BlockedSignals, helper};
 use kv_config::terminal::tell;
 #[cfg(target_os = "linux")]
 use nix::unistd::Pid;
@@ -19,6 +22,9 @@ use thiserror::Error;
 
 #[cfg(target_os = "linux")]
 pub(crate) use self::parts::Part;
+
+/// Interval at which the state of the command is checked. On Unix, `SIGCHLD` reports the command's end at once.
+const CHECK_INTERVAL: Duration = if cfg!(unix) { Duration::from_secs(1) } else { POLL_INTERVAL };
 
 /// A command and the service that it provides.
 #[derive(Debug)]
@@ -62,45 +68,77 @@ impl Run {
     ///
     /// [`RunError`]
     pub(crate) fn run(self) -> Result<ExitStatus, RunError> {
-        let signals = Signals::block()?;
-        services::renew(&self.client, &self.service)?;
+        let (sender, signals) = mpsc::channel();
+        child::on_signal(move |signal| {
+            let _ = sender.send(signal);
+        })?;
+        let registered = services::renew(&self.client, &self.service);
+        // A Ctrl-C during the registration has reached no command, so the command must not start.
+        if let Some(signal) = signals.try_iter().find(|signal| signal.is_fatal()) {
+            if registered.is_ok() {
+                self.deregister();
+            }
+            signal.die();
+        }
+        registered?;
         let ended = self.run_registered(&signals);
+        self.deregister();
+        // Likewise, only this process can pass on a Ctrl-C during the deregistration to a calling script.
+        signals.try_iter().filter(|signal| signal.is_interrupt()).for_each(Signal::act_by_default);
+        ended
+    }
+
+    fn deregister(&self) {
         // The node may have stopped, or may have removed the service already.
         if let Err(RequestError::Refused { reason }) =
             services::release(&self.client, self.service.id(), std::process::id())
         {
             tell(format!("kv-demo: the service was not deregistered: {reason}"));
         }
-        ended
     }
 
-    fn run_registered(&self, signals: &Signals) -> Result<ExitStatus, RunError> {
-        let mut child = self.start(signals)?;
+    fn run_registered(&self, signals: &Receiver<Signal>) -> Result<ExitStatus, RunError> {
+        let failed = |source| RunError::Command { command: self.command[0].clone(), source };
+        let mut job = Job::start(&mut self.process()).map_err(failed)?;
         #[cfg(target_os = "linux")]
-        let _cleanup = kv_config::parts::CleanupProcess::start(&self.cleanup(&child)?)?;
+        let _cleanup = helper::CleanupProcess::start(&self.cleanup(&job))?;
         let has_ended = self.keep_registered()?;
-        let ended = signals.wait(&mut child);
+        let ended = loop {
+            if let Some(ended) = job.try_wait().transpose() {
+                break ended;
+            }
+            if let Ok(signal) = signals.recv_timeout(CHECK_INTERVAL) {
+                job.forward(signal);
+            }
+        };
+        // These signals came while the command ran, and the command has decided what they mean.
+        signals.try_iter().for_each(drop);
         *lock(&has_ended) = true;
         Ok(ended?)
     }
 
-    fn start(&self, signals: &Signals) -> Result<Child, RunError> {
-        // The helper process unblocks the signals before it becomes the command.
-        #[cfg(target_os = "linux")]
-        let (_, child) =
-            (signals, kv_config::parts::helper_process(&Part::Command(Pid::this())).spawn());
-        #[cfg(not(target_os = "linux"))]
-        let child =
-            signals.free_for(|| Command::new(&self.command[0]).args(&self.command[1..]).spawn());
-        let failed = |source| RunError::Command { command: self.command[0].clone(), source };
-        child.map_err(failed)
+    /// Builds a helper process that becomes the command.
+    #[cfg(target_os = "linux")]
+    fn process(&self) -> Command {
+        helper::helper_process(&Part::Command(Pid::this(), BlockedSignals::of_this_process()))
+    }
+
+    /// Builds the command, which survives if this process is killed.
+    #[cfg(not(target_os = "linux"))]
+    fn process(&self) -> Command {
+        let mut command = Command::new(&self.command[0]);
+        command.args(&self.command[1..]);
+        command
     }
 
     /// Helper process that ends the command and deregisters the service if this process is killed.
     #[cfg(target_os = "linux")]
-    fn cleanup(&self, command: &Child) -> io::Result<Part> {
-        let command = Pid::from_raw(i32::try_from(command.id()).map_err(io::Error::other)?);
-        Ok(Part::Closer(Pid::this(), command, self.service.id().to_owned()))
+    fn cleanup(&self, job: &Job) -> Part {
+        Part::Closer(
+            Pid::this(),
+            Pid::from_raw(job.id().cast_signed()),
+            self.service.id().to_owned(),
+        )
     }
 
     /// Starts a thread that renews the service while the command runs.
@@ -136,83 +174,15 @@ impl Run {
     }
 }
 
-/// Signals that are forwarded to the command.
-#[cfg(unix)]
-#[derive(Debug)]
-struct Signals(nix::sys::signal::SigSet);
-
-#[cfg(unix)]
-impl Signals {
-    /// Blocks the signals, so that they can be waited for.
-    fn block() -> io::Result<Self> {
-        use nix::sys::signal::{SigSet, Signal};
-        let meant = [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGQUIT];
-        let all = SigSet::from_iter(meant.into_iter().chain([Signal::SIGCHLD]));
-        all.thread_block()?;
-        Ok(Self(all))
-    }
-
-    /// Starts a process that does not inherit the blocked signals.
-    #[cfg(not(target_os = "linux"))]
-    fn free_for<T>(&self, start: impl FnOnce() -> T) -> T {
-        // Signals that could be blocked can also be unblocked.
-        let _ = self.0.thread_unblock();
-        let started = start();
-        let _ = self.0.thread_block();
-        started
-    }
-
-    /// Waits until the command has ended, and forwards signals to it.
-    fn wait(&self, child: &mut Child) -> io::Result<ExitStatus> {
-        use nix::sys::signal::{Signal, kill};
-        use nix::unistd::{Pid, getpgrp, tcgetpgrp};
-        let id = Pid::from_raw(i32::try_from(child.id()).map_err(io::Error::other)?);
-        loop {
-            if let Some(ended) = child.try_wait()? {
-                return Ok(ended);
-            }
-            let signal = self.0.wait()?;
-            // The terminal sends Ctrl-C to the command, too, so it is not forwarded.
-            let is_typed = matches!(signal, Signal::SIGINT | Signal::SIGQUIT)
-                && tcgetpgrp(io::stdin()) == Ok(getpgrp());
-            if signal != Signal::SIGCHLD && !is_typed {
-                let _ = kill(id, signal);
-            }
-        }
-    }
-}
-
-#[cfg(not(unix))]
-#[derive(Debug)]
-struct Signals;
-
-#[cfg(not(unix))]
-impl Signals {
-    #[allow(clippy::unnecessary_wraps, reason = "other systems refuse")]
-    fn block() -> io::Result<Self> {
-        Ok(Self)
-    }
-
-    #[allow(clippy::unused_self, reason = "other systems free their signals")]
-    fn free_for<T>(&self, start: impl FnOnce() -> T) -> T {
-        start()
-    }
-
-    fn wait(&self, child: &mut Child) -> io::Result<ExitStatus> {
-        child.wait()
-    }
-}
-
 /// Helper processes of `kv-demo run`, each tied to the life of its parent.
 #[cfg(target_os = "linux")]
 mod parts {
     use core::fmt;
     use core::str::FromStr;
     use std::process::ExitStatus;
-    use std::time::Duration;
 
     use kv_admin::services;
-    use kv_config::parts;
+    use kv_config::child::{BlockedSignals, KILL_AFTER, helper};
     use nix::sys::signal::{Signal, kill};
     use nix::unistd::Pid;
 
@@ -220,13 +190,11 @@ mod parts {
 
     /// Error for a command whose parent process ended before it started.
     const KILLED: &str = "`kv-demo run` was killed";
-    /// Time between SIGTERM and SIGKILL.
-    const KILL_AFTER: Duration = Duration::from_secs(5);
 
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub(crate) enum Part {
-        /// Becomes the command.
-        Command(Pid),
+        /// Unblocks the signals, and becomes the command.
+        Command(Pid, BlockedSignals),
         /// Deregisters the service with this id if the parent process is killed, and kills the command if it
         /// does not end.
         Closer(Pid, Pid, String),
@@ -235,7 +203,7 @@ mod parts {
     impl fmt::Display for Part {
         fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
             match self {
-                Self::Command(parent) => write!(f, "command,{parent}"),
+                Self::Command(parent, blocked) => write!(f, "command,{parent},{blocked}"),
                 Self::Closer(parent, command, id) => write!(f, "closer,{parent},{command},{id}"),
             }
         }
@@ -248,7 +216,9 @@ mod parts {
             let words: Vec<&str> = text.splitn(4, ',').collect();
             let pid = |word: &str| word.parse().map(Pid::from_raw);
             match *words {
-                ["command", parent] => pid(parent).map(Self::Command),
+                ["command", parent, blocked] => {
+                    pid(parent).and_then(|parent| Ok(Self::Command(parent, blocked.parse()?)))
+                }
                 ["closer", parent, command, id] => pid(parent)
                     .and_then(|parent| Ok(Self::Closer(parent, pid(command)?, id.to_owned()))),
                 _ => return Err("this is only for the program itself"),
@@ -260,13 +230,14 @@ mod parts {
     impl Part {
         pub(crate) fn run(&self, run: &Run) -> Result<ExitStatus, RunError> {
             match self {
-                Self::Command(parent) => {
+                Self::Command(parent, blocked) => {
+                    blocked.unblock()?;
                     let source =
-                        parts::exec_command(*parent, Signal::SIGTERM, &run.command, KILLED);
+                        helper::exec_command(*parent, Signal::SIGTERM, &run.command, KILLED);
                     Err(RunError::Command { command: run.command[0].clone(), source })
                 }
                 Self::Closer(parent, command, id) => {
-                    parts::wait_for_parent(*parent)?;
+                    helper::wait_for_parent(*parent)?;
                     let _ = services::release(&run.client, id, parent.as_raw().cast_unsigned());
                     std::thread::sleep(KILL_AFTER);
                     let _ = kill(*command, Signal::SIGKILL);
@@ -283,7 +254,10 @@ mod parts {
         #[test]
         fn a_part_survives_formatting_and_parsing() {
             let (parent, command) = (Pid::from_raw(7), Pid::from_raw(8));
-            for part in [Part::Command(parent), Part::Closer(parent, command, "web,1".to_owned())] {
+            for part in [
+                Part::Command(parent, "6".parse().unwrap()),
+                Part::Closer(parent, command, "web,1".to_owned()),
+            ] {
                 assert_eq!(part.to_string().parse(), Ok(part));
             }
             assert!("closer,7".parse::<Part>().is_err());

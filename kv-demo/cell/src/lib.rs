@@ -3,7 +3,6 @@
 
 pub mod backup;
 pub mod chubbygo;
-mod job;
 #[cfg(target_os = "linux")]
 pub mod keeper;
 mod keys;

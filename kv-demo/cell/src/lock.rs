@@ -1,16 +1,20 @@
 //! `kv-demo lock`: runs a command while holding a lock.
 
 mod error;
+#[cfg(target_os = "linux")]
+pub(crate) mod pipes;
+pub(crate) mod runner;
 
 use std::io::{self, IsTerminal as _};
-use std::process::{Command, ExitStatus};
+use std::process::ExitStatus;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 #[cfg(target_os = "linux")]
-use kv_config::parts;
-use kv_config::signals;
+use kv_config::child::helper::CleanupProcess;
+use kv_config::child::{self, KILL_AFTER, POLL_INTERVAL, Signal};
 use kv_config::terminal::tell;
 #[cfg(target_os = "linux")]
 use nix::unistd::Pid;
@@ -19,10 +23,10 @@ use rumormill_lock::Standing;
 use rumormill_lock::blocking::{Client, Mode, Session};
 use rumormill_mio::Clock;
 
-use crate::job::{Group, Job, KILL_AFTER, POLL_INTERVAL};
 #[cfg(target_os = "linux")]
 use crate::keeper::Part;
 pub use error::LockError;
+use runner::{Ending, Runner, Wakeup};
 
 /// Environment variable of the command with the lock's fencing token.
 pub const TOKEN: &str = "LOCK_TOKEN";
@@ -31,7 +35,7 @@ pub const KEY: &str = "LOCK_KEY";
 
 /// Interval at which the cell is asked whether the lock is still held. The session does not report that its
 /// key was deleted.
-const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Exit code of an interrupted process.
 pub(crate) const EXIT_INTERRUPTED: i32 = 130;
 
@@ -57,36 +61,32 @@ pub struct LockedCommand {
 enum Stage {
     Begins,
     Waits(Arc<Session>),
-    Runs {
-        group: Group,
-        /// Whether a signal has already asked the command to end.
-        is_asked: bool,
-    },
+    Runs(Sender<Wakeup>),
     /// The command has ended, and the lock is kept for its minimum time.
     Holds {
-        is_interrupted: bool,
+        /// The signal that has asked for an early release.
+        signal: Option<Signal>,
     },
 }
 
 impl Stage {
-    fn on_signal(&mut self) {
+    fn on_signal(&mut self, signal: Signal) {
         match self {
-            Self::Begins => std::process::exit(EXIT_INTERRUPTED),
+            // The lock is released after the command has ended.
+            Self::Runs(wakeups) => drop(wakeups.send(Wakeup::Signal(signal))),
+            _ if !signal.is_fatal() => {}
+            Self::Begins => signal.die(),
             Self::Waits(session) => {
                 // Other clients should not wait until the session expires.
                 session.close();
-                std::process::exit(EXIT_INTERRUPTED);
+                signal.die();
             }
-            // The lock is released after the command has ended.
-            Self::Runs { group, is_asked } => {
-                if *is_asked {
-                    group.kill();
-                } else {
-                    group.end();
+            // A signal that was meant for the command, such as a request to reload, must not let the job run again elsewhere.
+            Self::Holds { signal: first } => {
+                if signal.is_request_to_end() || signal.is_hangup() || signal.is_quit() {
+                    first.get_or_insert(signal);
                 }
-                *is_asked = true;
             }
-            Self::Holds { is_interrupted } => *is_interrupted = true,
         }
     }
 }
@@ -101,13 +101,13 @@ fn session_name() -> String {
     format!("kv-demo lock, process {}{host}", std::process::id())
 }
 
-/// Returns whether SIGINT has ended a process.
-fn is_ended_by_interrupt(status: ExitStatus) -> bool {
+/// Returns whether SIGINT has killed a process, or the process has exited as if it had.
+fn is_interrupted(status: ExitStatus) -> bool {
     #[cfg(unix)]
     let signal = std::os::unix::process::ExitStatusExt::signal(&status);
     #[cfg(not(unix))]
     let signal = status.code().and(None::<i32>);
-    signal == Some(EXIT_INTERRUPTED - 128)
+    signal == Some(EXIT_INTERRUPTED - 128) || status.code() == Some(EXIT_INTERRUPTED)
 }
 
 fn lock(stage: &Mutex<Stage>) -> MutexGuard<'_, Stage> {
@@ -116,7 +116,8 @@ fn lock(stage: &Mutex<Stage>) -> MutexGuard<'_, Stage> {
 
 impl LockedCommand {
     /// Acquires the lock, runs the command and releases the lock. Returns the command's exit status. A signal
-    /// ends this process while it waits; later the signal is sent to the command.
+    /// ends this process while it waits; later the signal is sent to the command. The program must have called
+    /// [`child::intercept_signals`] at its start.
     ///
     /// # Errors
     ///
@@ -124,13 +125,20 @@ impl LockedCommand {
     pub fn run(&self, client: &Client) -> Result<ExitStatus, LockError> {
         let stage = Arc::new(Mutex::new(Stage::Begins));
         let signalled = Arc::clone(&stage);
-        signals::on_end(move || lock(&signalled).on_signal()).map_err(LockError::System)?;
+        child::on_signal(move |signal| lock(&signalled).on_signal(signal))
+            .map_err(LockError::System)?;
         // If this process loses the connection to the cell, the command has this much time to end.
         let client = &client.clone().with_lock_delay(KILL_AFTER);
         let session = Arc::new(client.open_session(&session_name(), self.ttl)?);
         *lock(&stage) = Stage::Waits(Arc::clone(&session));
         let ended = self.run_in(client, &session, &stage);
         session.close();
+        // The command has not received this Ctrl-C, and only a death by the signal stops a calling script.
+        if let Stage::Holds { signal: Some(signal) } = *lock(&stage)
+            && signal.is_interrupt()
+        {
+            signal.die();
+        }
         ended
     }
 
@@ -151,7 +159,7 @@ impl LockedCommand {
             #[cfg(target_os = "linux")]
             let cleanup = Part::Closer(Pid::this(), session.id().to_owned());
             #[cfg(target_os = "linux")]
-            let _cleanup = parts::CleanupProcess::start(&cleanup).map_err(LockError::System)?;
+            let _cleanup = CleanupProcess::start(&cleanup).map_err(LockError::System)?;
             token = session.lock(&self.key, self.mode, self.timeout);
         }
         // If a signal ended the wait, the process exits before this lock is acquired.
@@ -162,40 +170,41 @@ impl LockedCommand {
         }
         let state = self.watch_lock(client.clone(), token).map_err(LockError::System)?;
         let failed = |source| LockError::Command { command: self.command[0].clone(), source };
-        let mut command = self.process(session);
-        command.env(TOKEN, token.to_string()).env(KEY, &self.key);
-        let mut job = Job::start(&mut command).map_err(failed)?;
-        *now = Stage::Runs { group: job.group(), is_asked: false };
+        let (sender, wakeups) = mpsc::channel();
+        let mut runner = Runner::start(self, session, token, sender.clone()).map_err(failed)?;
+        *now = Stage::Runs(sender);
         drop(now);
-        let acquired = Clock::start();
-        loop {
-            if let Some(status) = job.try_wait().map_err(failed)? {
-                // An interrupted script may leave child processes behind.
-                if !status.success() {
-                    job.end();
-                }
-                // Dropping the job takes the terminal back, so that Ctrl-C reaches this process.
-                drop(job);
-                // While the command has the terminal, only the command receives Ctrl-C.
-                if status.code() != Some(EXIT_INTERRUPTED) && !is_ended_by_interrupt(status) {
+        let (acquired, mut is_asked_to_end) = (Clock::start(), false);
+        let ending = loop {
+            if let Ok(Wakeup::Signal(signal)) = wakeups.recv_timeout(POLL_INTERVAL) {
+                is_asked_to_end |= signal.is_request_to_end();
+                runner.forward(signal);
+            }
+            let is_deleted = state.is_deleted.load(Ordering::SeqCst);
+            if let Some(ending) = runner.poll(session, is_deleted).map_err(failed)? {
+                break ending;
+            }
+        };
+        drop(runner);
+        *lock(stage) = Stage::Holds { signal: None };
+        match ending {
+            Ending::Finished(status) => {
+                if !is_asked_to_end && !is_interrupted(status) {
                     self.hold_lock(&acquired, session, &state, stage);
                 }
-                return Ok(status);
+                Ok(status)
             }
-            let is_expiring = session.standing() != Standing::Safe;
-            let why = if is_expiring && state.is_token_refused.load(Ordering::SeqCst) {
-                "the servers no longer accept the token, and the command was ended"
-            } else if is_expiring {
-                "no server answered in time, and the command was ended"
-            } else if state.is_deleted.load(Ordering::SeqCst) {
-                "its key was deleted, and the command was ended"
-            } else {
-                std::thread::sleep(POLL_INTERVAL);
-                continue;
-            };
-            tell("kv-demo: the lock is lost: the command is ended");
-            job.end();
-            return Err(LockError::Lost(why));
+            Ending::Expired if state.is_token_refused.load(Ordering::SeqCst) => {
+                Err(LockError::Lost(
+                    "the servers no longer accept the token, and the command was ended",
+                ))
+            }
+            Ending::Expired => {
+                Err(LockError::Lost("no server answered in time, and the command was ended"))
+            }
+            Ending::Deleted => {
+                Err(LockError::Lost("its key was deleted, and the command was ended"))
+            }
         }
     }
 
@@ -210,21 +219,16 @@ impl LockedCommand {
     ) {
         let remaining =
             || self.hold.saturating_sub(Duration::from_micros(acquired.now().as_micros()));
-        let mut now = lock(stage);
-        if remaining().is_zero() || matches!(*now, Stage::Runs { is_asked: true, .. }) {
+        if remaining().is_zero() {
             return;
         }
-        *now = Stage::Holds { is_interrupted: false };
-        drop(now);
         if io::stderr().is_terminal() {
             let seconds = remaining().as_secs();
             tell(format!(
                 "the command has ended: the lock is kept for {seconds} s more, or until Ctrl-C"
             ));
         }
-        while !remaining().is_zero()
-            && matches!(*lock(stage), Stage::Holds { is_interrupted: false })
-        {
+        while !remaining().is_zero() && matches!(*lock(stage), Stage::Holds { signal: None }) {
             if session.standing() == Standing::Expired || state.is_deleted.load(Ordering::SeqCst) {
                 return tell(
                     "kv-demo: the lock was lost before the end of --hold, so the command may run again",
@@ -232,20 +236,6 @@ impl LockedCommand {
             }
             std::thread::sleep(POLL_INTERVAL);
         }
-    }
-
-    /// Builds the command below a keeper process, which takes it from the arguments of this process.
-    #[cfg(target_os = "linux")]
-    fn process(&self, session: &Session) -> Command {
-        parts::helper_process(&Part::Keeper(Pid::this(), session.id().to_owned()))
-    }
-
-    /// Builds the command, which survives if this process is killed.
-    #[cfg(not(target_os = "linux"))]
-    fn process(&self, _: &Session) -> Command {
-        let mut command = Command::new(&self.command[0]);
-        command.args(&self.command[1..]);
-        command
     }
 
     /// Starts a thread that checks whether the lock is still held, until the returned value is dropped.

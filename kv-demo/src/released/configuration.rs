@@ -65,11 +65,11 @@ pub mod config {
     /// Helper processes of this program, each tied to the life of its parent.
     #[cfg(target_os = "linux")]
     pub mod parts {
-        pub use kv_config::parts::{
+        pub use kv_config::child::helper::{
             CleanupProcess, block_signals, exec_command, helper_process, wait_for_parent,
         };
         #[doc(hidden)]
-        pub use kv_config::parts::{Closer, become_command, listen, outlive, process};
+        pub use kv_config::child::helper::{Closer, become_command, listen, outlive, process};
     }
 
     /// Diagnosis of connections to a wrong port: recognises the service there and names the port to use instead.

@@ -1,5 +1,6 @@
 //! `kv-demo lock`: a command that ends with its lock.
 
+use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
@@ -58,7 +59,7 @@ fn a_command_ends_when_its_keeper_is_killed() {
     let keeper = format!("/proc/{0}/task/{0}/children", holder.id());
     let keeper = std::fs::read_to_string(keeper).unwrap();
     assert!(Command::new("kill").args(["-9", keeper.trim()]).status().unwrap().success());
-    assert_eq!(holder.wait().unwrap().code(), Some(128 + 9));
+    assert_eq!(holder.wait().unwrap().signal(), Some(9));
     assert_eq!(run(&cell, &none_runs(&pid_file)), Some(0));
 }
 
@@ -67,7 +68,7 @@ fn a_lock_ends_as_its_command_does() {
     let dir = Dir::new("lock-codes");
     let (cell, pid_file) = (Cell::start(&dir), dir.path().join("told"));
     assert_eq!(run(&cell, "exit 7"), Some(7));
-    assert_eq!(run(&cell, "kill -9 $$"), Some(128 + 9));
+    assert_eq!(lock(&cell, "kill -9 $$").status().unwrap().signal(), Some(9));
     // Processes that a failed command leaves behind are killed, too.
     assert_eq!(
         run(&cell, &format!("sleep 600 & echo $! >{}; exit 1", pid_file.display())),
@@ -106,7 +107,10 @@ fn a_held_lock_outlasts_a_failed_command_and_others_skip_silently() {
     signal_process(first.id(), "TERM");
     assert_eq!(first.wait().unwrap().code(), Some(3));
     // So does Ctrl-C while the command runs.
-    assert_eq!(hold(&cell, LONG, "kill -INT $$; exit 130").status().unwrap().code(), Some(130));
+    assert_eq!(hold(&cell, LONG, "exit 130").status().unwrap().code(), Some(130));
+    // The shell cannot kill itself if the test runs in the background, where it ignores that signal.
+    let interrupted = hold(&cell, LONG, "kill -INT $$; exit 130").status().unwrap();
+    assert!(interrupted.signal() == Some(2) || interrupted.code() == Some(130), "{interrupted}");
     let clock = rumormill_mio::Clock::start();
     assert_eq!(hold(&cell, "500ms", "true").status().unwrap().code(), Some(0));
     assert!(clock.now().as_micros() >= 500_000);

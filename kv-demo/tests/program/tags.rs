@@ -151,7 +151,7 @@ fn a_handler_for_serf_runs_for_joins_and_leaves() {
     let out = std::fs::read_to_string(&watcher.out).unwrap();
     assert!(!out.contains("d 127.0.0.1"), "{out}");
     a.kill();
-    assert_eq!(watcher.wait_end(), Some(1));
+    assert_eq!(watcher.wait_end(), Some(69));
     watcher.wait_error("no node answers");
 }
 
@@ -200,6 +200,7 @@ fn changes_missed_during_a_slow_handler_are_caught_up() {
 }
 
 #[test]
+#[cfg(unix)]
 fn an_interrupted_watch_lets_its_handler_end() {
     let dir = Dir::new("watch-interrupted");
     let a = Node::start(&dir, "a", &[]);
@@ -210,6 +211,24 @@ fn an_interrupted_watch_lets_its_handler_end() {
     watcher.wait_out("begun");
     signal_process(watcher.process.id(), "INT");
     std::fs::write(&gate, "").unwrap();
-    assert_eq!(watcher.wait_end(), Some(130));
+    // Only a death by the signal stops a script that has called the watch.
+    let status = wait_for("the watch ends", || watcher.process.try_wait().unwrap());
+    assert_eq!(std::os::unix::process::ExitStatusExt::signal(&status), Some(2));
     watcher.wait_out("done");
+}
+
+#[test]
+fn a_tag_may_contain_an_escaped_comma() {
+    let dir = Dir::new("comma");
+    let node = Node::start(&dir, "ada", &["--tag", r"zones=a\,b,role=web"]);
+    assert!(shown(&node, &["--tag", r"zones=a\,b"]).contains("ada"));
+    let add = |tags: &str| {
+        let words = ["service", "add", "shop", "--tag", tags, "--http", &node.http.to_string()];
+        let output = binary().args(words).output().unwrap();
+        let found: serde_json::Value =
+            serde_json::from_str(&node.get("/services?name=shop").1).unwrap();
+        (found[0]["tags"].to_string(), String::from_utf8(output.stderr).unwrap().contains("comma"))
+    };
+    assert_eq!(add(r"chain=login\,zip,v=2"), (r#"["chain=login,zip","v=2"]"#.to_owned(), false));
+    assert_eq!(add("chain=login,zip"), (r#"["chain=login","zip"]"#.to_owned(), true));
 }

@@ -95,8 +95,9 @@ fn cover_startup(starting: Recipient, reload: Option<Handler>) -> io::Result<()>
     Ok(())
 }
 
-/// Exits with code 130, and leaves no unfinished [output file](output_file) behind.
+/// Exits with code 130, and leaves neither an unfinished [output file](output_file) nor a running script check behind.
 pub fn exit_interrupted() -> ! {
+    crate::child::kill_captured_commands();
     let _no_new_files = output_file::discard_all();
     process::exit(EXIT_INTERRUPTED)
 }
@@ -220,6 +221,28 @@ fn install(end: &StopHandler, reload: Option<Handler>) -> io::Result<()> {
     serve(|| system::handlers(end, reload))
 }
 
+/// Calls `handler` for each of the `signals`. A signal that is ignored gets no handler, so that child processes inherit
+/// that it is ignored.
+#[cfg(unix)]
+pub(crate) fn on_each(
+    signals: &[nix::sys::signal::Signal],
+    handler: fn(nix::sys::signal::Signal),
+) -> io::Result<()> {
+    use tokio::signal::unix::{SignalKind, signal};
+
+    let subscribe = |&number: &nix::sys::signal::Signal| {
+        let subscription = signal(SignalKind::from_raw(number as i32))?;
+        Ok((subscription, Arc::new(move || handler(number)) as Handler))
+    };
+    serve(|| signals.iter().filter(|&&number| !is_ignored(number)).map(subscribe).collect())
+}
+
+/// Returns whether this process ignores a signal. Only Linux tells.
+#[cfg(unix)]
+pub(crate) fn is_ignored(signal: nix::sys::signal::Signal) -> bool {
+    system::is_ignored(tokio::signal::unix::SignalKind::from_raw(signal as i32))
+}
+
 /// Starts a thread that calls the handlers. `subscribe` runs inside that thread's runtime.
 fn serve(subscribe: impl FnOnce() -> io::Result<Vec<(system::Signal, Handler)>>) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
@@ -291,7 +314,7 @@ mod system {
             .collect()
     }
 
-    fn is_ignored(kind: SignalKind) -> bool {
+    pub(super) fn is_ignored(kind: SignalKind) -> bool {
         let mask = ignored(&fs::read_to_string("/proc/self/status").unwrap_or_default());
         mask >> (kind.as_raw_value() - 1) & 1 == 1
     }

@@ -2,12 +2,11 @@
 //! handlers, so that a command can serve both.
 
 use std::io::{self, Write as _};
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::process::{Command, ExitStatus, Stdio};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use kv_config::signals;
+use kv_config::child::{self, Group, Job, POLL_INTERVAL, Signal};
 use kv_config::tag::Tags;
 use kv_config::terminal::tell;
 use rumormill_mio::Clock;
@@ -16,10 +15,6 @@ use super::tracker::MemberEvent;
 
 /// Default time limit of a command.
 pub const TIME_LIMIT: Duration = Duration::from_secs(60);
-/// Maximum interval at which the end of a command is checked.
-const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// Exit code of an interrupted process.
-const EXIT_INTERRUPTED: i32 = 130;
 
 /// Shell command that handles events. Only one runs at a time, so that a member's failure is never reported
 /// before its join.
@@ -27,16 +22,16 @@ const EXIT_INTERRUPTED: i32 = 130;
 pub struct Handler {
     command: String,
     limit: Duration,
-    running: Arc<Running>,
+    running: Arc<Mutex<Running>>,
 }
 
 /// State shared with the thread that handles signals.
 #[derive(Debug, Default)]
 struct Running {
-    /// Process group of the running command; 0 if none is running.
-    group: AtomicU32,
-    /// Whether the user has asked this process to end.
-    is_ending: AtomicBool,
+    /// Process group of the running command.
+    group: Option<Group>,
+    /// The signal by which this process ends after the running command.
+    ending: Option<Signal>,
 }
 
 /// Result of a command.
@@ -55,9 +50,9 @@ impl Handler {
     ///
     /// If signal handlers cannot be installed.
     pub fn new(command: String, limit: Duration) -> io::Result<Self> {
-        let running = Arc::<Running>::default();
+        let running = Arc::<Mutex<Running>>::default();
         let heard = Arc::clone(&running);
-        signals::on_end(move || heard.end())?;
+        child::on_signal(move |signal| lock(&heard).on_signal(signal))?;
         Ok(Self { command, limit, running })
     }
 
@@ -81,97 +76,76 @@ impl Handler {
             let (event, member) = (first.event, &first.member);
             tell(format!("kv-demo: the command missed {event} of {member}{others}: {why}"));
         }
-        if self.running.is_ending.load(Ordering::SeqCst) {
-            std::process::exit(EXIT_INTERRUPTED);
+        let mut running = lock(&self.running);
+        running.group = None;
+        if let Some(signal) = running.ending {
+            signal.die();
         }
     }
 
     fn try_run(&self, own: (&str, &Tags), event: &str, input: String) -> io::Result<Outcome> {
         let mut command = shell(&self.command);
         command.env("SERF_EVENT", event).envs(environment(own)).stdin(Stdio::piped());
-        let mut child = command.spawn()?;
-        self.running.group.store(child.id(), Ordering::SeqCst);
-        // A command may not read its input, and then the pipe cannot hold all of it.
-        if let Some(mut stdin) = child.stdin.take() {
-            let writer = std::thread::Builder::new().name("input".to_owned());
-            if let Err(error) = writer.spawn(move || {
-                let _ = stdin.write_all(input.as_bytes());
-            }) {
-                kill(child.id());
-                child.wait()?;
-                self.running.group.store(0, Ordering::SeqCst);
-                return Err(error);
-            }
+        let mut running = lock(&self.running);
+        // In a group of its own, the command is not interrupted by Ctrl-C, and the time limit also ends its child processes.
+        let mut job = Job::start_in_own_group(&mut command)?;
+        running.group = job.group();
+        drop(running);
+        let outcome = write_input(&mut job, input).and_then(|()| self.wait(&mut job));
+        if !matches!(outcome, Ok(Outcome::Ended(_))) {
+            job.kill();
         }
-        let outcome = self.wait(&mut child);
-        self.running.group.store(0, Ordering::SeqCst);
         outcome
     }
 
-    fn wait(&self, child: &mut Child) -> io::Result<Outcome> {
+    fn wait(&self, job: &mut Job) -> io::Result<Outcome> {
         let (clock, mut pause) = (Clock::start(), Duration::from_millis(1));
         loop {
-            if let Some(status) = child.try_wait()? {
+            if let Some(status) = job.try_wait()? {
                 return Ok(Outcome::Ended(status));
             }
             let waited = Duration::from_micros(clock.now().as_micros());
             if waited >= self.limit {
-                kill(child.id());
-                child.kill()?;
-                child.wait()?;
                 return Ok(Outcome::Late);
             }
             std::thread::sleep(pause.min(self.limit - waited));
-            pause = (pause * 2).min(CHECK_INTERVAL);
+            pause = (pause * 2).min(POLL_INTERVAL);
         }
     }
 }
 
 impl Running {
-    fn end(&self) {
-        let is_second = self.is_ending.swap(true, Ordering::SeqCst);
-        let group = self.group.load(Ordering::SeqCst);
-        if group != 0 && !is_second {
-            return;
+    fn on_signal(&mut self, signal: Signal) {
+        let Some(group) = self.group else { return signal.act_by_default() };
+        let asks_to_end = signal.is_request_to_end() || signal.is_hangup();
+        if signal.is_quit() || asks_to_end && self.ending.is_some() {
+            group.kill();
+            signal.die();
+        } else if asks_to_end {
+            self.ending = Some(signal);
+        } else {
+            group.forward(signal);
         }
-        if group != 0 {
-            kill(group);
-        }
-        std::process::exit(EXIT_INTERRUPTED);
     }
 }
 
-/// Creates a shell in a process group of its own: Ctrl-C does not interrupt the command, and the time limit
-/// also ends its child processes.
-#[cfg(unix)]
-fn shell(line: &str) -> Command {
-    use std::os::unix::process::CommandExt as _;
+fn lock(running: &Mutex<Running>) -> MutexGuard<'_, Running> {
+    running.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
-    let mut command = Command::new("/bin/sh");
-    command.arg("-c").arg(line).process_group(0);
+/// Writes on another thread, because a command may not read its input, and then the pipe cannot hold all of it.
+fn write_input(job: &mut Job, input: String) -> io::Result<()> {
+    let Some(mut stdin) = job.take_stdin() else { return Ok(()) };
+    let write = move || drop(stdin.write_all(input.as_bytes()));
+    std::thread::Builder::new().name("input".to_owned()).spawn(write).map(drop)
+}
+
+fn shell(line: &str) -> Command {
+    let (program, flag) = if cfg!(unix) { ("/bin/sh", "-c") } else { ("cmd", "/C") };
+    let mut command = Command::new(program);
+    command.arg(flag).arg(line);
     command
 }
-
-#[cfg(not(unix))]
-fn shell(line: &str) -> Command {
-    let mut command = Command::new("cmd");
-    command.arg("/C").arg(line);
-    command
-}
-
-#[cfg(unix)]
-fn kill(group: u32) {
-    use nix::sys::signal::{Signal, killpg};
-    use nix::unistd::Pid;
-
-    if let Ok(group) = i32::try_from(group) {
-        // The group may have ended already.
-        let _ = killpg(Pid::from_raw(group), Signal::SIGKILL);
-    }
-}
-
-#[cfg(not(unix))]
-fn kill(_: u32) {}
 
 /// Variables for the command besides the event: name and tags of the watched node.
 fn environment((name, tags): (&str, &Tags)) -> Vec<(String, String)> {

@@ -5,12 +5,12 @@ mod tls;
 mod url;
 
 use std::io;
-use std::process::Stdio;
+use std::process::Command;
 use std::time::Duration;
 
 use kv_catalog::Health;
 use kv_catalog::service::OUTPUT_LEN_MAX;
-use tokio::io::{AsyncRead, AsyncReadExt as _};
+use kv_config::child::capture_output;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
@@ -80,8 +80,9 @@ impl TcpProbe {
             );
         }
         let parts = addr.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
-        let (host, port) =
-            parts.ok_or_else(|| format!("`{addr}` is no address: write `tcp` as HOST:PORT"))?;
+        let (host, port) = parts.ok_or_else(|| {
+            format!("`{}` is no address: write `tcp` as HOST:PORT", Url::without_secrets(addr))
+        })?;
         let host = if host.is_empty() { "localhost" } else { host.trim_matches(['[', ']']) };
         Ok(Self { host: host.to_owned(), port, tls })
     }
@@ -144,27 +145,15 @@ impl Probe {
 
 /// Runs a command. As in Consul and Nagios, exit code 0 is passing and 1 a warning.
 async fn run_command(words: &[String]) -> io::Result<(Health, String)> {
-    let mut command = tokio::process::Command::new(&words[0]);
-    command.args(&words[1..]).stdin(Stdio::null()).kill_on_drop(true);
-    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
-    let (out, err) = (child.stdout.take(), child.stderr.take());
-    let (status, out, err) = tokio::try_join!(child.wait(), read_output(out), read_output(err))?;
+    let mut command = Command::new(&words[0]);
+    command.args(&words[1..]);
+    let (status, output) = capture_output(command, OUTPUT_LEN_MAX as u64).await?;
     let health = match status.code() {
         Some(0) => Health::Passing,
         Some(1) => Health::Warning,
         _ => Health::Critical,
     };
-    Ok((health, String::from_utf8_lossy(&[out, err].concat()).into_owned()))
-}
-
-/// Returns the beginning of a command's output. Reads the rest, too, so that the command does not block.
-async fn read_output(pipe: Option<impl AsyncRead + Unpin>) -> io::Result<Vec<u8>> {
-    let mut words = Vec::new();
-    if let Some(mut pipe) = pipe {
-        (&mut pipe).take(OUTPUT_LEN_MAX as u64).read_to_end(&mut words).await?;
-        tokio::io::copy(&mut pipe, &mut tokio::io::sink()).await?;
-    }
-    Ok(words)
+    Ok((health, String::from_utf8_lossy(&output).into_owned()))
 }
 
 #[cfg(test)]

@@ -84,11 +84,10 @@ pub fn wait_for_parent(parent: Pid) -> io::Result<()> {
 }
 
 /// Replaces this process with a command, which receives `signal` when the parent process ends. Returns only
-/// on failure, with the message `killed` if the parent has already ended.
+/// on failure, with the message `killed` if the parent has already ended. The command inherits the signal mask.
 #[must_use]
 pub fn exec_command(parent: Pid, signal: Signal, command: &[String], killed: &str) -> io::Error {
-    let prepared = set_pdeathsig(signal).and_then(|()| SigSet::empty().thread_set_mask());
-    if let Err(error) = prepared {
+    if let Err(error) = set_pdeathsig(signal) {
         return error.into();
     }
     if getppid() != parent {

@@ -1,0 +1,76 @@
+//! Finds processes by their ancestry in `/proc`. A process can leave its group, as `timeout` and `setsid` do, but it
+//! keeps its parent for as long as that parent runs.
+
+use std::fs;
+
+use nix::unistd::Pid;
+
+/// A process with its parent and its process group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Process {
+    id: Pid,
+    parent: Pid,
+    group: Pid,
+}
+
+impl Process {
+    fn read(id: Pid) -> Option<Self> {
+        Self::parse(id, &fs::read(format!("/proc/{id}/stat")).ok()?)
+    }
+
+    /// Parses `/proc/PID/stat`, where the name of the process may contain blanks, brackets and invalid UTF-8.
+    fn parse(id: Pid, stat: &[u8]) -> Option<Self> {
+        let stat = String::from_utf8_lossy(stat);
+        let (_, behind_name) = stat.rsplit_once(") ")?;
+        let mut ids = behind_name.split(' ').skip(1).map(|id| id.parse().ok().map(Pid::from_raw));
+        Some(Self { id, parent: ids.next()??, group: ids.next()?? })
+    }
+}
+
+fn read_all() -> Vec<Process> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let ids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    ids.filter_map(|id| Process::read(Pid::from_raw(id))).collect()
+}
+
+/// Returns the processes for which `is_root` returns true, and all their descendants.
+fn find_trees(is_root: impl Fn(&Process) -> bool) -> Vec<Pid> {
+    let (roots, mut others): (Vec<_>, Vec<_>) = read_all().into_iter().partition(is_root);
+    let mut found: Vec<Pid> = roots.iter().map(|root| root.id).collect();
+    let mut visited = 0;
+    while let Some(&parent) = found.get(visited) {
+        found.extend(others.extract_if(.., |other| other.parent == parent).map(|child| child.id));
+        visited += 1;
+    }
+    found
+}
+
+/// Returns the descendants of this process, including those that have ended but are not yet reaped.
+pub(super) fn of_this_process() -> Vec<Pid> {
+    let own = Pid::this();
+    find_trees(|process| process.parent == own)
+}
+
+/// Returns the members of a process group and their descendants.
+pub(super) fn of_group(group: Pid) -> Vec<Pid> {
+    find_trees(|process| process.group == group)
+}
+
+/// Returns the children of this process.
+pub(super) fn children() -> Vec<Pid> {
+    let own = Pid::this();
+    read_all().iter().filter(|process| process.parent == own).map(|child| child.id).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn process_names_may_contain_any_bytes() {
+        let [id, parent, group] = [7, 3, 6].map(Pid::from_raw);
+        let parsed = Process::parse(id, b"7 (sh\xc3) S 5 (x) R 3 6 7");
+        assert_eq!(parsed, Some(Process { id, parent, group }));
+        assert_eq!(Process::parse(id, b"7 (sh"), None);
+    }
+}

@@ -1,0 +1,65 @@
+//! The process group of a command that has its own.
+
+use std::process::Command;
+
+#[cfg(unix)]
+use nix::sys::signal::{Signal::SIGKILL, kill, killpg};
+#[cfg(unix)]
+use nix::unistd::Pid;
+
+use super::Signal;
+
+/// A process group that a command leads. Errors of signals are ignored, since the processes may have ended already.
+/// Windows has no such groups, so all methods do nothing there.
+#[derive(Clone, Copy, Debug)]
+pub struct Group(#[cfg_attr(not(unix), allow(dead_code))] pub(super) u32);
+
+#[cfg(unix)]
+impl Group {
+    /// Makes `command` start in a new process group.
+    pub(super) fn request_for(command: &mut Command) {
+        std::os::unix::process::CommandExt::process_group(command, 0);
+    }
+
+    pub(super) const fn id(self) -> Pid {
+        Pid::from_raw(self.0.cast_signed())
+    }
+
+    pub(super) fn is_empty(self) -> bool {
+        killpg(self.id(), None).is_err()
+    }
+
+    /// Kills all members. On Linux, their descendants in other groups are killed too.
+    pub fn kill(self) {
+        if self.is_empty() {
+            return;
+        }
+        // The descendants can be found only while their parents are alive.
+        #[cfg(target_os = "linux")]
+        for process in super::descendants::of_group(self.id()) {
+            let _ = kill(process, SIGKILL);
+        }
+        let _ = killpg(self.id(), SIGKILL);
+    }
+
+    /// Sends a signal to the command, or to all members if the signal has come from the terminal.
+    pub fn forward(self, signal: Signal) {
+        let Some(forwarded) = signal.to_forward() else { return };
+        let _ = if signal.is_from_terminal() {
+            killpg(self.id(), forwarded)
+        } else {
+            kill(self.id(), forwarded)
+        };
+    }
+}
+
+#[cfg(not(unix))]
+impl Group {
+    pub(super) fn request_for(_: &mut Command) {}
+
+    /// Does nothing.
+    pub fn kill(self) {}
+
+    /// Does nothing.
+    pub fn forward(self, _: Signal) {}
+}

@@ -1,0 +1,35 @@
+//! Child processes that run a user's command: those of `lock`, `run`, `watch --exec` and script checks.
+//!
+//! A command should behave as it does when a shell starts it. `lock` and `run` are *wrappers*, like `env` or `nice`.
+//! Their command stays in the caller's process group, so the terminal treats the command, a pager behind it and a script
+//! around it as one job. A wrapper forwards the signals that only the wrapper has received, and ends as its command did.
+//!
+//! Handlers and checks have a time limit instead. Each gets a process group of its own, which can be killed as a whole.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `job.rs` | starts a command, waits for it, and ends it |
+//! | `signals.rs` | receives the signals that are meant for a command, and exits as a command did |
+//! | `group.rs` | the process group of a command that has its own |
+//! | `terminal.rs` | lends the terminal to such a group for a prompt |
+//! | `capture.rs` | runs a command for its output |
+//! | `descendants.rs` | finds the processes that have left a command's group (Linux) |
+//! | `helper.rs` | helper processes that clean up after a killed wrapper (Linux) |
+
+mod capture;
+#[cfg(target_os = "linux")]
+mod descendants;
+mod group;
+#[cfg(target_os = "linux")]
+pub mod helper;
+mod job;
+mod signals;
+#[cfg(unix)]
+mod terminal;
+
+pub use capture::{capture_output, kill_captured_commands};
+pub use group::Group;
+pub use job::{Job, KILL_AFTER, POLL_INTERVAL};
+#[cfg(target_os = "linux")]
+pub use signals::BlockedSignals;
+pub use signals::{Signal, exit_as, intercept_signals, on_signal};
