@@ -15,6 +15,7 @@ from pathlib import Path
 from harness import Context, enter_namespaces, expect, main, run, wait_until
 
 ADDRESSES = {"ada": "192.0.2.1", "bob": "192.0.2.2"}
+KEY = "0123456789abcdef"
 IDLE_S = 2
 # In a second, a member has five gossip ticks, a probe, a status of the store, and a few rarer timers.
 TIMERS_PER_SECOND_MAX = 10
@@ -28,7 +29,8 @@ class Member:
         os.mkfifo(pipe)
         self.input = os.open(pipe, os.O_RDWR)
         wrapper = ["ip", "netns", "exec", name, "sh", "-c", 'exec "$@" <"$0"', str(pipe)]
-        self.process = context.spawn(name, context.program, name, f"{ADDRESSES[name]}:7946", *seeds, wrapper=wrapper)
+        words = [context.program, name, f"{ADDRESSES[name]}:7946", *seeds]
+        self.process = context.spawn(name, *words, wrapper=wrapper, env={"GOSSIP_KEY": KEY})
         self.wait_for(f"{name} has joined")
 
     def enter(self, line: str) -> None:

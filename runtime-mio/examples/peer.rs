@@ -12,7 +12,8 @@
 //! | `tags KEY=VALUE...` | sets its tags |
 //! | `with KEY VALUE` | lists the members with a tag |
 //!
-//! `--delay ADDR/MILLISECONDS` adds latency towards an address.
+//! `--delay ADDR/MILLISECONDS` adds latency towards an address. `--keys` turns encryption on. Without that flag, the member
+//! runs in clear on any address, as the Go program does, because the tests also cover clusters that have no key.
 //!
 //! ```sh
 //! echo members | cargo run -p rumormill-mio --example peer -- --name ada --bind 127.0.0.1:0
@@ -89,7 +90,7 @@ fn options(mut args: impl Iterator<Item = String>) -> Result<Options> {
     }
     let params = Params::try_from(config)?;
     let node = NodeOptions::new(NodeName::new(name)?, bind.parse()?, params);
-    Ok(Options { node, meta, state, delays })
+    Ok(Options { node: NodeOptions { insecure: true, ..node }, meta, state, delays })
 }
 
 fn profile(name: &str) -> Result<Config> {

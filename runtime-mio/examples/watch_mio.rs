@@ -24,7 +24,12 @@ fn main() -> Result<(), Box<dyn Error>> {
         _ => {}
     };
     let (mut runtime, handle) = Runtime::new(on_event)?;
-    let me = runtime.add(NodeOptions::quick(name, &addr)?)?;
+    let mut options = NodeOptions::builder(name, &addr);
+    // Beyond loopback, all members need the same secret of 16, 24 or 32 bytes.
+    if let Ok(key) = env::var("GOSSIP_KEY") {
+        options = options.key(key);
+    }
+    let me = runtime.add(options.build()?)?;
     runtime.call(me, |node, now| node.set_tags(now, [("role", "web")]))?;
     runtime.join_hosts(me, args)?;
     thread::spawn(move || {

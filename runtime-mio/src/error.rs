@@ -108,8 +108,14 @@ pub enum StartError {
     /// Invalid encryption key.
     #[error(transparent)]
     Key(KeyError),
+    /// The node has no key, and would listen on an address that other hosts can reach.
+    #[error("anybody who reaches {addr} could join: call `key`, bind loopback, or call `insecure`")]
+    Unprotected {
+        /// Requested address.
+        addr: SocketAddr,
+    },
     /// The builder was given a keyring without a key.
-    #[error("the keyring is empty: install a key, or omit `keyring` to run without encryption")]
+    #[error("the keyring is empty: install a key, or call `insecure` instead of `keyring`")]
     EmptyKeyring,
     /// An interface, a subnet or a host name does not stand for one usable address.
     #[error("{address:?} {reason}")]

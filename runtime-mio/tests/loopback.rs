@@ -55,6 +55,12 @@ fn options(name: &str, bind: &str, config: Config) -> NodeOptions {
     NodeOptions::new(name, bind.parse().unwrap(), Params::try_from(config).unwrap())
 }
 
+/// Returns the options of a node without a key that listens on all addresses, and advertises the given one.
+fn open_options(name: &str, bind: &str, advertise: &str) -> NodeOptions {
+    let advertise = Some(advertise.parse().unwrap());
+    NodeOptions { advertise, insecure: true, ..options(name, bind, fast()) }
+}
+
 fn add(world: &mut World, name: &str, bind: &str) -> NodeKey {
     world.add(options(name, bind, fast())).unwrap()
 }
@@ -136,11 +142,16 @@ fn two_nodes_join_over_both_families() {
 }
 
 #[test]
+fn a_node_without_a_key_is_refused_beyond_loopback() {
+    let mut world = world();
+    let error = world.add(options("open", "0.0.0.0:0", fast())).unwrap_err();
+    assert!(matches!(error, StartError::Unprotected { .. }), "{error}");
+}
+
+#[test]
 fn an_unspecified_v6_address_serves_both_families() {
     let mut world = world();
-    let mut dual = options("dual", "[::]:0", fast());
-    dual.advertise = Some("127.0.0.1:0".parse().unwrap());
-    let dual = world.add(dual).unwrap();
+    let dual = world.add(open_options("dual", "[::]:0", "127.0.0.1:0")).unwrap();
     let v4 = add(&mut world, "v4", "127.0.0.1:0");
     let seed = SocketAddr::new("127.0.0.1".parse().unwrap(), world.local_addr(dual).port());
     join(&mut world, v4, seed);
@@ -159,8 +170,7 @@ fn an_unspecified_v6_address_serves_both_families() {
 #[test]
 fn a_node_on_an_unspecified_v6_address_joins_a_v4_seed() {
     let mut world = world();
-    let advertise = Some("127.0.0.1:0".parse().unwrap());
-    let dual = world.add(NodeOptions { advertise, ..options("dual", "[::]:0", fast()) }).unwrap();
+    let dual = world.add(open_options("dual", "[::]:0", "127.0.0.1:0")).unwrap();
     let v4 = add(&mut world, "v4", "127.0.0.1:0");
     let seed = world.local_addr(v4);
     join(&mut world, dual, seed);
@@ -173,9 +183,7 @@ fn a_node_on_an_unspecified_v6_address_joins_a_v4_seed() {
 fn a_node_is_known_by_the_address_that_it_advertises() {
     let mut world = world();
     let a = add(&mut world, "a", "127.0.0.1:0");
-    let mut hidden = options("hidden", "0.0.0.0:0", fast());
-    hidden.advertise = Some("127.0.0.2:0".parse().unwrap());
-    let hidden = world.add(hidden).unwrap();
+    let hidden = world.add(open_options("hidden", "0.0.0.0:0", "127.0.0.2:0")).unwrap();
     let port = world.local_addr(hidden).port();
     let seed = world.local_addr(a);
     join(&mut world, hidden, seed);
@@ -525,8 +533,7 @@ fn a_hanging_lookup_delays_no_other_name_and_a_name_that_has_answered_is_not_joi
     let mut world = world();
     let (join_retry, join_retry_max) = (Duration::from_millis(5), Duration::from_millis(10));
     let a = world.add(options("a", "127.0.0.1:0", Config { join_retry, join_retry_max, ..fast() }));
-    let advertise = Some("127.0.0.1:0".parse().unwrap());
-    let b = world.add(NodeOptions { advertise, ..options("b", "0.0.0.0:0", fast()) });
+    let b = world.add(open_options("b", "0.0.0.0:0", "127.0.0.1:0"));
     let (a, b) = (a.unwrap(), b.unwrap());
     let alias = SocketAddr::from(([127, 0, 0, 2], world.local_addr(b).port()));
     let (lookups, release) = (Arc::new(AtomicU32::new(0)), Arc::new(Barrier::new(2)));

@@ -83,7 +83,12 @@ async fn run_console(cluster: &Cluster, seeds: Vec<String>) -> Result<()> {
 async fn main() -> Result<()> {
     let mut args = env::args().skip(1);
     let (name, addr) = args.next().zip(args.next()).ok_or("usage: NAME ADDR [SEED]...")?;
-    let cluster = Cluster::start(NodeOptions::quick(&name, &addr)?).await?;
+    let mut options = NodeOptions::builder(&name, &addr);
+    // Beyond loopback, all members need the same secret of 16, 24 or 32 bytes.
+    if let Ok(key) = env::var("GOSSIP_KEY") {
+        options = options.key(key);
+    }
+    let cluster = Cluster::start(options.build()?).await?;
     tokio::select! {
         result = serve(&cluster, tokio::signal::ctrl_c()) => result?,
         result = run_console(&cluster, args.collect()) => result?,

@@ -14,7 +14,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let mut args = env::args().skip(1);
     let (name, addr) = args.next().zip(args.next()).ok_or("usage: NAME ADDR [SEED]...")?;
     let seeds = resolve(args)?;
-    let cluster = Cluster::start(NodeOptions::quick(name, &addr)?).await?;
+    let mut options = NodeOptions::builder(name, &addr);
+    // Beyond loopback, all members need the same secret of 16, 24 or 32 bytes.
+    if let Ok(key) = env::var("GOSSIP_KEY") {
+        options = options.key(key);
+    }
+    let cluster = Cluster::start(options.build()?).await?;
     cluster.set_tags([("role", "web")])?;
     let leaver = cluster.clone();
     tokio::spawn(async move {

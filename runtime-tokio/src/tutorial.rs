@@ -37,7 +37,7 @@
 //! # 3. Encryption
 //!
 //! Start all members with the same 16, 24 or 32 bytes in `NOTICES_KEY`. Messages are then encrypted with AES-GCM, and
-//! members without the key can neither read nor write:
+//! members without the key can neither read nor write. A member that listens beyond loopback starts only with a key:
 //!
 //! ```text
 //! NOTICES_KEY=0123456789abcdef cargo run --example notices -- ada 127.0.0.1:7001

@@ -304,7 +304,7 @@ async fn a_member_for_both_families_is_reached_by_either() {
     let bind: SocketAddr = "[::]:0".parse().unwrap();
     let advertise = Some("127.0.0.1:0".parse().unwrap());
     let name = NodeName::new("both").unwrap();
-    let both = NodeOptions { advertise, ..NodeOptions::new(name, bind, params) };
+    let both = NodeOptions { advertise, insecure: true, ..NodeOptions::new(name, bind, params) };
     let both = Cluster::start(both).await.unwrap();
     let seed = SocketAddr::from(([127, 0, 0, 1], both.local_addr().port()));
     let ada = start("ada", Config::lan()).await;

@@ -59,7 +59,9 @@ pub fn run(
     let (mut runtime, handle) = Runtime::new(Subject::new(settings, follows_paths, peer))?;
     let bind = SocketAddr::new(bind, 0);
     let (name, advertise, incarnation) = (None, None, None);
-    let key = runtime.add(NodeOptions { name, bind, advertise, params, incarnation })?;
+    // The coordinator decides whether the members of an experiment need a key.
+    let options = NodeOptions { name, bind, advertise, params, incarnation, insecure: true };
+    let key = runtime.add(options)?;
     let (subject, node) = runtime.app_and_node(key);
     subject.key = Some(key);
     subject.peer.adopt(wall(), node, label);

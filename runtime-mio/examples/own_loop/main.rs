@@ -18,7 +18,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut args = std::env::args().skip(1);
     let (name, addr) = args.next().zip(args.next()).ok_or("usage: NAME ADDR [SEED]...")?;
     let replica = store::new_replica(&name)?;
-    let options = NodeOptions::quick(name, &addr)?;
+    let mut options = NodeOptions::builder(name, &addr);
+    // Beyond loopback, all members need the same secret of 16, 24 or 32 bytes.
+    if let Ok(key) = std::env::var("GOSSIP_KEY") {
+        options = options.key(key);
+    }
+    let options = options.build()?;
     let (mut runtime, _) = Runtime::with_node(options, |me| store::StoreApp::new(me, replica))?;
     // The names are resolved on other threads, so a slow DNS server never blocks the loop.
     runtime.join_hosts(runtime.app().me, args)?;

@@ -24,6 +24,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         );
     };
     let mut options = NodeOptions::builder(name, &own);
+    // Beyond loopback, all members need the same secret of 16, 24 or 32 bytes.
     if let Ok(key) = env::var("NOTICES_KEY") {
         options = options.key(key);
     }
