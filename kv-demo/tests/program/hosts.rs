@@ -194,7 +194,7 @@ fn a_host_with_another_version_is_named_with_both() {
     let text = refusal(&mut small(&dir, &launcher_with_b(&dir, hello), &[]));
     let own = env!("CARGO_PKG_VERSION");
     assert!(text.starts_with("host b: has kv-demo 0.0.1 (protocol 7)"), "{text}");
-    assert!(text.contains(&format!("this is {own} (protocol 4)")), "{text}");
+    assert!(text.contains(&format!("this is {own} (protocol 5)")), "{text}");
     wait_no_orphans(&dir);
 }
 
@@ -444,4 +444,46 @@ fn nodes_of_another_host_are_killed_too() {
         .collect();
     assert!(dead.iter().any(|node| *node > 4), "the second host has Node5 to Node8: {dead:?}");
     wait_no_orphans(&dir);
+}
+
+/// Runs an experiment with the given value of `KV_DEMO_INSECURE`. Returns the bytes of a datagram, and the
+/// keys that the agents have received.
+fn bytes_and_keys(variable: &str, flags: &[&str]) -> (f64, Vec<Value>) {
+    let dir = Dir::new("keys");
+    let (agent, input) = (env!("CARGO_BIN_EXE_kv-demo"), dir.path().join("input"));
+    let launcher = script(&dir, &format!("tee -a '{}' | '{agent}' agent\n", input.display()));
+    let arguments = ["--dim", "1", "--repeat", "1", "--modes", "classic", "--format", "json"];
+    let mut command = small(&dir, &launcher, &[&arguments, flags].concat());
+    let output = command.env("KV_DEMO_INSECURE", variable).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let run = &serde_json::from_slice::<Value>(&output.stdout).unwrap()["runs"][0];
+    assert_eq!(run["convergence_rate"], 1.0, "{run}");
+    let number = |field: &str| run[field].as_f64().unwrap();
+    let bytes_per_datagram = number("bytes_in_window") / number("datagrams_in_window");
+    let input = std::fs::read_to_string(input).unwrap();
+    let messages = input.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+    let nodes = messages.filter(|message| message["job"]["task"]["do"] == "node");
+    let keys: Vec<Value> = nodes.map(|spawn| spawn["key"].clone()).collect();
+    if keys[0].is_array() {
+        let key = keys[0].to_string();
+        let search = Command::new("grep").args(["-rqF", &key]).arg(dir.path().join("out")).status();
+        assert_eq!(search.unwrap().code(), Some(1), "the key is in no file of the results");
+        assert!(!String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).contains(&key));
+    }
+    (bytes_per_datagram, keys)
+}
+
+#[test]
+fn nodes_on_hosts_share_a_fresh_key_unless_the_user_waives_it() {
+    let (encrypted, first) = bytes_and_keys("", &[]);
+    assert!(first[0].is_array() && first[0] == first[1], "{first:?}");
+    let (_, second) = bytes_and_keys("gossip", &["--insecure", "http,dns,loopback"]);
+    assert!(second[0].is_array() && second[0] != first[0], "the flag wins, and the key is new");
+    for (variable, flags) in
+        [("", &["--insecure", "gossip"][..]), ("gossip,http,dns,loopback", &[])]
+    {
+        let (clear, keys) = bytes_and_keys(variable, flags);
+        assert_eq!(keys, [Value::Null, Value::Null]);
+        assert!(encrypted > clear + 20.0, "a datagram has {encrypted} bytes, and {clear} in clear");
+    }
 }

@@ -8,6 +8,7 @@ use std::path::Path;
 use kv_config::settings::Settings;
 
 use crate::agent::job::{Job, Task, trace_path};
+use crate::agent::key::GossipKey;
 use crate::experiment::flood;
 use crate::subject;
 use crate::trace::{TraceFileError, TraceWriter};
@@ -18,15 +19,16 @@ use crate::trace::{TraceFileError, TraceWriter};
 ///
 /// Reason for a failure, in one line.
 pub fn run(job: &Job, bind: IpAddr, dir: &Path) -> Result<(), Box<dyn Error>> {
-    run_with_paths(job, bind, dir, false)
+    run_with(job, bind, dir, false, None)
 }
 
-/// Like [`run`], with the choice of whether a node follows paths.
-pub(crate) fn run_with_paths(
+/// Like [`run`], with the choice of whether a node follows paths, and with the key of its gossip.
+pub(crate) fn run_with(
     job: &Job,
     bind: IpAddr,
     dir: &Path,
     follows_paths: bool,
+    key: Option<&GossipKey>,
 ) -> Result<(), Box<dyn Error>> {
     match job.task {
         Task::Flood => Ok(flood::run_node(bind)?),
@@ -34,7 +36,8 @@ pub(crate) fn run_with_paths(
             let path = trace_path(dir, job.number);
             let file = File::create(&path).map_err(|source| TraceFileError { path, source })?;
             let trace = TraceWriter::new(file, trace_format);
-            let settings = Settings::new(preset, mode, overrides.obeyed_by(mode));
+            let mut settings = Settings::new(preset, mode, overrides.obeyed_by(mode));
+            settings.wire.keyring = key.map(GossipKey::to_keyring).unwrap_or_default();
             Ok(subject::run(&job.name(), bind, settings, follows_paths, trace)?)
         }
     }

@@ -14,6 +14,7 @@ use std::time::Duration;
 use rumormill_mio::Clock;
 
 use super::job::Job;
+use super::key::GossipKey;
 use super::lines::{self, LineReader, ReadLine};
 use crate::control::{self, NodeCommand, NodeReport};
 
@@ -86,20 +87,31 @@ impl<E: From<ChildEvent> + Send + 'static> Children<E> {
         self.processes.contains_key(&index)
     }
 
-    /// Starts a child process, with its standard error in `NAME.err`.
+    /// Starts a child process, with its standard error in `NAME.err`. The child encrypts its gossip with `key`.
     ///
     /// # Errors
     ///
     /// Error of the operating system.
-    pub(crate) fn spawn(&mut self, index: usize, job: &Job, bind: IpAddr) -> io::Result<()> {
+    pub(crate) fn spawn(
+        &mut self,
+        index: usize,
+        job: &Job,
+        bind: IpAddr,
+        key: Option<&GossipKey>,
+    ) -> io::Result<()> {
         let errors = self.dir.join(format!("{}.err", job.name()));
         let mut arguments = job.arguments(bind, &self.dir);
         arguments.extend(self.flags.iter().map(Into::into));
+        arguments.extend(key.map(|_| "--read-key".into()));
         let mut process = start(&self.program, &arguments, &errors)?;
         if let Some(stdout) = process.stdout.take() {
             self.listen(index, stdout, errors.clone());
         }
-        let orders = process.stdin.take();
+        let mut orders = process.stdin.take();
+        if let Some((orders, key)) = orders.as_mut().zip(key) {
+            // A broken pipe means that the child has exited, which the end of its output reports.
+            let _ = orders.write_all(&control::line(key));
+        }
         self.processes.insert(index, ChildProcess { process, orders, errors });
         Ok(())
     }

@@ -12,6 +12,7 @@
 pub(crate) mod activity;
 pub(crate) mod children;
 pub mod job;
+pub mod key;
 pub(crate) mod lines;
 mod outbox;
 pub mod protocol;
@@ -32,6 +33,7 @@ use thiserror::Error;
 use activity::ActivityTimer;
 use children::{ChildEvent, ChildOutput, Children};
 use job::{Job, trace_path};
+use key::GossipKey;
 use lines::{LineReader, ReadLine};
 use outbox::Outbox;
 use protocol::{
@@ -211,10 +213,12 @@ impl Agent {
         match message {
             // The reader has answered the ping, and the main loop sends the traces.
             CoordinatorMessage::Ping { .. } | CoordinatorMessage::Traces => Ok(()),
-            CoordinatorMessage::Spawn { index, bind, job } => match self.spawn(index, bind, &job) {
-                Ok(()) => Ok(()),
-                Err(reason) => self.refuse(format!("{} was not started: {reason}", job.name())),
-            },
+            CoordinatorMessage::Spawn { index, bind, job, key } => {
+                match self.spawn(index, bind, &job, key.as_ref()) {
+                    Ok(()) => Ok(()),
+                    Err(reason) => self.refuse(format!("{} was not started: {reason}", job.name())),
+                }
+            }
             CoordinatorMessage::Order { index, order } => {
                 self.children.order(index, &order);
                 Ok(())
@@ -239,14 +243,20 @@ impl Agent {
         }
     }
 
-    fn spawn(&mut self, index: usize, bind: IpAddr, job: &Job) -> Result<(), String> {
+    fn spawn(
+        &mut self,
+        index: usize,
+        bind: IpAddr,
+        job: &Job,
+        key: Option<&GossipKey>,
+    ) -> Result<(), String> {
         if index >= CHILDREN_MAX {
             return Err(format!("its index {index} is not below {CHILDREN_MAX}"));
         }
         if self.children.has(index) {
             return Err(format!("its index {index} is taken"));
         }
-        self.children.spawn(index, job, bind).map_err(|error| error.to_string())?;
+        self.children.spawn(index, job, bind, key).map_err(|error| error.to_string())?;
         self.numbers.insert(index, job.number);
         Ok(())
     }

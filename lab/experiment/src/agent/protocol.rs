@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! coordinator ─► agent                            agent ─► coordinator
-//!                                                 {"news":"hello","version":"0.2.0","protocol":4}
+//!                                                 {"news":"hello","version":"0.2.0","protocol":5}
 //! {"wish":"ping","t":170}                         {"news":"pong","ping":170,"received":…,"sent":…}
 //! {"wish":"spawn","index":8,"bind":"192.0.2.2",…} {"news":"report","index":8,"report":{…}}
 //! {"wish":"order","index":8,"order":{…}}          {"news":"ended","index":8,"last_words":"…"}
@@ -23,6 +23,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::job::Job;
+use super::key::GossipKey;
 use crate::control::{NodeCommand, NodeReport};
 use crate::topology::DIM_MAX;
 
@@ -30,7 +31,7 @@ use crate::topology::DIM_MAX;
 pub use self::{AgentMessage as News, CoordinatorMessage as Wish};
 
 /// Version of the protocol, increased with every incompatible change.
-pub const PROTOCOL: u32 = 4;
+pub const PROTOCOL: u32 = 5;
 
 /// Version of this program. Coordinator and agents measure together only if they run the same version.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -71,6 +72,8 @@ pub enum CoordinatorMessage {
         bind: IpAddr,
         /// Task of the child.
         job: Job,
+        /// Key with which the child encrypts its gossip. This field comes last, because errors quote the start of a line.
+        key: Option<GossipKey>,
     },
     /// Pass a command on to a child.
     Order {
@@ -168,7 +171,12 @@ mod tests {
                 trace_format: TraceFormat::Json,
             },
         };
-        let spawn = CoordinatorMessage::Spawn { index: 8, bind: "192.0.2.2".parse().unwrap(), job };
+        let spawn = CoordinatorMessage::Spawn {
+            index: 8,
+            bind: "192.0.2.2".parse().unwrap(),
+            job,
+            key: None,
+        };
         let text = r#"{"wish":"spawn","index":8,"bind":"192.0.2.2","job":{"number":9,"task":{"do":"node","mode":"matching","preset":"thesis","overrides":{"fanout":2},"trace_format":"json"}}}"#;
         assert_eq!(serde_json::from_str::<CoordinatorMessage>(text).unwrap(), spawn);
         let again = serde_json::to_string(&spawn).unwrap();

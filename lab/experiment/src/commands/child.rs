@@ -7,6 +7,7 @@ use clap::Args;
 use kv_config::exit::Outcome;
 
 use crate::agent::job::Job;
+use crate::agent::key::GossipKey;
 
 #[derive(Debug, Args)]
 pub struct ChildArgs {
@@ -19,12 +20,16 @@ pub struct ChildArgs {
     /// Let the node follow paths
     #[arg(long)]
     follow_paths: bool,
+    /// Read the gossip key from the first line of standard input
+    #[arg(long)]
+    read_key: bool,
     /// Task of the process
     job: Job,
 }
 
 impl ChildArgs {
     pub(super) fn run(&self) -> Outcome {
-        crate::child::run_with_paths(&self.job, self.bind, &self.dir, self.follow_paths)
+        let key = self.read_key.then(GossipKey::read_from_stdin).transpose()?;
+        crate::child::run_with(&self.job, self.bind, &self.dir, self.follow_paths, key.as_ref())
     }
 }

@@ -21,6 +21,6 @@ impl HostsArgs {
     /// The hosts, and how to start agents. `None` if only this host is used.
     pub(crate) fn plan(&self) -> Option<HostsPlan> {
         let (hosts, launcher) = (self.hosts.clone(), self.launcher.clone());
-        (!hosts.is_empty()).then_some(HostsPlan { hosts, launcher })
+        (!hosts.is_empty()).then_some(HostsPlan { hosts, launcher, insecure: false })
     }
 }

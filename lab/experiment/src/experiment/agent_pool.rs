@@ -14,7 +14,8 @@ use super::cluster_error::{ClusterError, FileError};
 use super::hosts::HostsPlan;
 use super::interrupt::{SLICE, is_interrupted};
 use crate::agent::children::ChildOutput;
-use crate::agent::job::{Job, trace_path};
+use crate::agent::job::{Job, Task, trace_path};
+use crate::agent::key::GossipKey;
 use crate::agent::lines;
 use crate::agent::protocol::{AGENT_SILENT_MAX, AgentMessage, CoordinatorMessage};
 use crate::report::HostClock;
@@ -40,6 +41,8 @@ pub struct AgentPool {
     jobs: Vec<Job>,
     /// Dismissals not yet confirmed, by host. Until the confirmation, all output belongs to an earlier run.
     dismissals: Vec<u32>,
+    /// Key of all nodes. `None` if the user has chosen to run them in clear.
+    key: Option<GossipKey>,
 }
 
 impl AgentPool {
@@ -51,7 +54,9 @@ impl AgentPool {
     pub fn launch(plan: &HostsPlan, dir: &Path) -> Result<Self, ClusterError> {
         let (sender, received_lines) = channel();
         let (links, outputs, jobs) = (Vec::new(), VecDeque::new(), Vec::new());
-        let mut pool = Self { links, received_lines, outputs, jobs, dismissals: Vec::new() };
+        let key =
+            (!plan.insecure).then(GossipKey::generate).transpose().map_err(ClusterError::NoKey)?;
+        let mut pool = Self { links, received_lines, outputs, jobs, dismissals: Vec::new(), key };
         for (number, host) in plan.resolve()?.into_iter().enumerate() {
             pool.links.push(AgentLink::launch(number, host, dir, sender.clone())?);
             pool.dismissals.push(0);
@@ -90,7 +95,9 @@ impl AgentPool {
         }
         for (index, &job) in jobs.iter().enumerate() {
             let link = &self.links[host_of(index, jobs.len(), self.links.len())];
-            link.send(CoordinatorMessage::Spawn { index, bind: link.host.addr, job });
+            // A flood has no members and no data. Its datagrams carry only the number of a round.
+            let key = self.key.clone().filter(|_| job.task != Task::Flood);
+            link.send(CoordinatorMessage::Spawn { index, bind: link.host.addr, job, key });
         }
         self.jobs = jobs;
     }

@@ -96,12 +96,12 @@ impl<'a> Cluster<'a> {
                 let (sender, events) = channel();
                 let mut children = Children::new(program, dir, 0, sender).with_flags(flags);
                 for (index, job) in jobs.iter().enumerate() {
-                    children.spawn(index, job, Ipv4Addr::LOCALHOST.into()).map_err(|error| {
-                        ClusterError::Spawn {
+                    children.spawn(index, job, Ipv4Addr::LOCALHOST.into(), None).map_err(
+                        |error| ClusterError::Spawn {
                             program: program.display().to_string(),
                             reason: error.to_string(),
-                        }
-                    })?;
+                        },
+                    )?;
                 }
                 ProcessOwner::Here { children, events, jobs }
             }

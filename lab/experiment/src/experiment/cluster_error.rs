@@ -71,6 +71,9 @@ pub enum ClusterError {
         /// Progress at the timeout.
         progress: String,
     },
+    /// The key for the nodes on other hosts could not be generated.
+    #[error("the system gives no random bytes for a gossip key: {0}")]
+    NoKey(std::io::Error),
     /// A file could not be written.
     #[error(transparent)]
     File(#[from] FileError),

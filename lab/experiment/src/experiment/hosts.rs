@@ -34,6 +34,8 @@ pub struct HostsPlan {
     pub hosts: Vec<HostSpec>,
     /// Command with the placeholder `{host}`.
     pub launcher: String,
+    /// Whether the nodes gossip in clear, so that anybody who reaches them can join. Otherwise they get a fresh key.
+    pub insecure: bool,
 }
 
 /// Invalid hosts or launcher. One line that names the fix.
@@ -212,7 +214,7 @@ mod tests {
 
     fn plan(hosts: &[&str], launcher: &str) -> HostsPlan {
         let hosts = hosts.iter().map(|host| host.parse().unwrap()).collect();
-        HostsPlan { hosts, launcher: launcher.to_owned() }
+        HostsPlan { hosts, launcher: launcher.to_owned(), insecure: false }
     }
 
     #[test]
