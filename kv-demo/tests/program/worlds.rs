@@ -71,3 +71,20 @@ fn flags_that_need_a_list_of_links_are_refused_without_one() {
     let refused = binary().args(flood).output().unwrap();
     assert!(String::from_utf8_lossy(&refused.stderr).contains("a flood needs them"));
 }
+
+#[test]
+fn the_joins_of_thousands_of_nodes_are_announced_with_the_flag_that_skips_them() {
+    let dir = Dir::new("large-join");
+    // The folder cannot be created, so the command ends before it has simulated anything.
+    let out = dir.file("file", "").join("out");
+    let warns = |flags: &[&str]| {
+        let mut command = binary();
+        command.args(["experiment", "--runtime", "sim", "--out"]).arg(&out).args(flags);
+        String::from_utf8(command.output().unwrap().stderr).unwrap().contains("add --start known")
+    };
+    assert!(warns(&["--dim", "3,11"]));
+    assert!(!warns(&["--dim", "10"]));
+    assert!(
+        !warns(&["--dim", "11", "--start", "known"]) && !warns(&["--dim", "11", "--start", "join"])
+    );
+}
