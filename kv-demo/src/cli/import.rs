@@ -96,7 +96,8 @@ fn source(text: &str) -> Result<Source, String> {
     let authority = text.strip_prefix("redis://").unwrap_or(text).trim_end_matches('/');
     let (user, addr) =
         authority.rsplit_once('@').map_or((None, authority), |(user, addr)| (Some(user), addr));
-    if user.is_some_and(|user| user.contains(':')) {
+    // Some clients take the password from a query, as in `redis://HOST?password=…`.
+    if user.is_some_and(|user| user.contains(':')) || authority.contains('?') {
         return Err(
             "everybody on this machine can read a password here: put it into --password-file"
                 .into(),

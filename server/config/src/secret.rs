@@ -137,6 +137,29 @@ pub fn no_such_file(path: &Path) -> String {
     }
 }
 
+/// Gives the mode 600 to the regular file, if any, to which a stream is redirected. Call this before printing a secret.
+///
+/// A shell creates the file of `kv-demo keygen > keys` under its umask, which usually lets every user read the file.
+/// A failure only prints a warning, because some file systems have no modes.
+#[cfg(unix)]
+pub fn make_private(stream: impl std::os::fd::AsFd) {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    // A closed stream makes the write fail, which the caller reports.
+    let Ok(file) = stream.as_fd().try_clone_to_owned().map(std::fs::File::from) else { return };
+    if file.metadata().is_ok_and(|metadata| metadata.is_file())
+        && let Err(error) = file.set_permissions(std::fs::Permissions::from_mode(0o600))
+    {
+        crate::terminal::tell(format!(
+            "kv-demo: other users may be able to read the secret, because its file cannot get the mode 600 ({error})"
+        ));
+    }
+}
+
+/// Does nothing, because this system has no file modes.
+#[cfg(not(unix))]
+pub fn make_private<S>(_stream: S) {}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -25,6 +25,8 @@ const HEADER: &str =
 pub struct KeyFile {
     path: PathBuf,
     form: Form,
+    /// Whether the keys came from a pipe, as with `<(fetch-key)`, which can be read only once and cannot be replaced.
+    is_pipe: bool,
 }
 
 /// Error of reading or writing a key file: one line that names the fix.
@@ -32,7 +34,7 @@ pub struct KeyFile {
 pub enum KeyFileError {
     /// The file does not exist.
     #[error(
-        "{}: make one with `(umask 077; kv-demo keygen > FILE)`, or, if that is the key itself, write it into a file, which \
+        "{}: make one with `kv-demo keygen > FILE`, or, if that is the key itself, write it into a file, which \
          nobody else may read, and name that",
         no_such_file(.path)
     )]
@@ -108,9 +110,11 @@ impl KeyFile {
             return Err(KeyFileError::StandardInput);
         }
         // For a symbolic link, the target is replaced, not the link.
-        let path = fs::canonicalize(text_file::expand_home(path))
-            .map_err(|reason| unreadable(path, reason))?;
-        let mut file = Self { path, form: Form::Lines };
+        let path = text_file::expand_home(path);
+        let target = fs::canonicalize(&path).ok().filter(|target| target.is_file());
+        // A pipe has no such target, but can be read. If the path is simply wrong, the read reports that.
+        let is_pipe = target.is_none();
+        let mut file = Self { path: target.unwrap_or(path), form: Form::Lines, is_pipe };
         let (text, metadata) = file.read()?;
         file.form = Form::of(&text);
         let ring = file.parse(&text)?;
@@ -120,7 +124,7 @@ impl KeyFile {
 
     /// Refers to a file with one key per line, which need not exist yet.
     pub(super) fn at(path: &Path) -> Self {
-        Self { path: path.to_owned(), form: Form::Lines }
+        Self { path: path.to_owned(), form: Form::Lines, is_pipe: false }
     }
 
     /// Returns the keyring, and the text of each line that is a comment.
@@ -152,6 +156,11 @@ impl KeyFile {
     ///
     /// [`KeyFileError`]; the file is then unchanged.
     pub fn replace(&self, before: &Keyring, after: &Keyring) -> Result<(), KeyFileError> {
+        if self.is_pipe {
+            // Reading a named pipe again would block. This kind of error makes the member use its data directory instead.
+            let reason = io::Error::new(io::ErrorKind::ReadOnlyFilesystem, "it is a pipe");
+            return Err(KeyFileError::NotWritten { path: self.path.clone(), reason });
+        }
         let (form, permissions) = match self.read() {
             Ok((text, metadata)) => {
                 let found = self.parse(&text)?;

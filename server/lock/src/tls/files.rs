@@ -161,6 +161,12 @@ fn read(path: &Path, what: &'static str) -> Result<Vec<u8>, TlsError> {
         true => TlsError::Unreadable { path: path.to_owned(), source },
         false => TlsError::Missing { what },
     })?;
+    // The files are read several times, and a pipe is empty after the first time.
+    if bytes.is_empty() && !path.is_file() {
+        let source =
+            io::Error::other("it is not a regular file: name a file that can be read again");
+        return Err(TlsError::Unreadable { path: path.to_owned(), source });
+    }
     Ok(restore_lines(&to_ascii(bytes)))
 }
 
