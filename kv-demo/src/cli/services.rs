@@ -11,6 +11,7 @@ use kv_admin::members::{MembersFormat, NodeClient, RequestError};
 use kv_admin::services::{self, HealthCheck, ServiceDefinition};
 use kv_config::SeedAddr;
 use kv_config::tag::Tag;
+use kv_config::terminal::tell;
 use kv_node::services::ServicesConfig;
 
 use super::HTTP_DEFAULT;
@@ -71,8 +72,8 @@ struct DefinitionArgs {
     /// Port of the service
     #[arg(long, value_name = "PORT", default_value_t = 0, hide_default_value = true)]
     port: u16,
-    /// Tags by which clients can filter, such as v2; may be repeated
-    #[arg(long, value_name = "TAG,...", value_delimiter = ',')]
+    /// Tags by which clients can filter, such as v2; may be repeated. Write a comma within a tag as '\,'
+    #[arg(long, value_name = "TAG,...")]
     tag: Vec<String>,
     /// Metadata for clients; may be repeated
     #[arg(long, value_name = "NAME=VALUE")]
@@ -96,13 +97,23 @@ struct DefinitionArgs {
 }
 
 impl DefinitionArgs {
+    /// Splits the lists of tags, and warns of a list that looks like one tag, such as `middlewares=login,compress`.
+    fn tags(&self) -> Vec<String> {
+        let lists: Vec<_> = self.tag.iter().map(|list| values::split_tags(list)).collect();
+        let is_cut_value = |pair: &[String]| pair[0].contains('=') && !pair[1].contains('=');
+        if lists.iter().any(|tags| tags.windows(2).any(is_cut_value)) {
+            tell(format!("kv-demo: --tag was split after NAME=VALUE: {}", values::COMMA_IN_TAG));
+        }
+        lists.concat()
+    }
+
     fn definition(&self) -> ServiceDefinition {
         ServiceDefinition {
             name: self.name.clone(),
             id: self.id.clone(),
             address: self.address.clone(),
             port: self.port,
-            tags: self.tag.clone(),
+            tags: self.tags(),
             meta: self.meta.clone(),
             checks: self.check.clone(),
             interval: Duration::from_millis(self.interval.into()),
@@ -186,7 +197,7 @@ pub(crate) struct RunArgs {
 
 impl RunArgs {
     /// Returns whether this process is a helper that `run` has started.
-    pub(super) const fn is_helper(&self) -> bool {
+    pub(crate) const fn is_helper(&self) -> bool {
         #[cfg(target_os = "linux")]
         if self.part.is_some() {
             return true;

@@ -8,14 +8,38 @@ use kv_config::{DNS_PORT, NODE_DNS_PORT, RESP_PORT, Seed, SeedAddr};
 pub(crate) use kv_config::flag_values::{Listed, algorithm, unlisted};
 pub(crate) use kv_config::{millis, pause, retention};
 
+/// Advice for a tag that was split at a comma by mistake.
+pub(crate) const COMMA_IN_TAG: &str =
+    r"commas separate tags, so write a comma within a tag as '\,'";
+
 /// Parses members to join.
 pub(crate) fn seeds(text: &str) -> Result<Listed<Seed>, String> {
-    Listed::read(text, str::parse)
+    let seeds = kv_config::split_seeds(text).map(str::parse::<Seed>);
+    seeds.collect::<Result<_, _>>().map(Listed).map_err(|error| error.to_string())
 }
 
-/// Parses tags.
+/// Parses the tags of a member.
 pub(crate) fn tags(text: &str) -> Result<Listed<Tag>, String> {
-    Listed::read(text, str::parse)
+    let items = split_tags(text);
+    let tags = items.iter().map(|item| item.trim()).filter(|item| !item.is_empty());
+    tags.map(str::parse::<Tag>).collect::<Result<_, _>>().map(Listed).map_err(|error| {
+        if items.len() > 1 { format!("{error}; {COMMA_IN_TAG}") } else { error.to_string() }
+    })
+}
+
+/// Splits tags at their commas. `\,` stands for a comma within a tag, and any other backslash for itself.
+pub(crate) fn split_tags(text: &str) -> Vec<String> {
+    let mut tags: Vec<String> = Vec::new();
+    for piece in text.split(',') {
+        match tags.last_mut().filter(|tag| tag.ends_with('\\')) {
+            Some(tag) => {
+                tag.pop();
+                tag.extend([",", piece]);
+            }
+            None => tags.push(piece.to_owned()),
+        }
+    }
+    tags
 }
 
 /// Parses a whole number of seconds, with or without the unit.
@@ -155,5 +179,25 @@ mod tests {
         assert_eq!(listed(" "), Ok(vec![]));
         assert!(listed("a,:1").unwrap_err().contains("`:1` is not a seed"));
         assert!(neighbors("10.0.0.1:1,b").unwrap_err().starts_with("`b`: write ip:port"));
+    }
+
+    #[test]
+    fn blanks_and_line_ends_separate_seeds_like_commas() {
+        for list in ["a b:1\t[::1]:2", "a\r\nb:1\n\n[::1]:2\n", " a, b:1  [::1]:2"] {
+            assert_eq!(seeds(list), seeds("a,b:1,[::1]:2"), "{list:?}");
+        }
+        assert_eq!(seeds("a/db1 b/db2"), seeds("a/db1,b/db2"));
+        assert_eq!(seeds("db1\nb/db2"), seeds("db1,b/db2"));
+        assert_eq!(seeds("my node/db1").unwrap().0[0].member.as_deref(), Some("my node"));
+        for host_and_port in ["10.0.0.1 7946", "db1: 7946", "db1 :7946"] {
+            assert!(seeds(host_and_port).is_err(), "{host_and_port}");
+        }
+    }
+
+    #[test]
+    fn an_escaped_comma_stays_in_its_tag() {
+        assert_eq!(split_tags(r"a=1\,2\,3,b=c\d,e\"), ["a=1,2,3", r"b=c\d", r"e\"]);
+        assert_eq!(tags(r"a=1\, 2, b=3").unwrap().0[0].value, "1, 2");
+        assert!(tags("a=1,2").unwrap_err().contains(COMMA_IN_TAG));
     }
 }

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use crate::common::dns::Dns;
-use crate::common::{Cell, Dir, Node, free_ports, wait_for};
+use crate::common::{Cell, Dir, Node, binary, free_ports, wait_for};
 
 fn loopback(last: u8) -> IpAddr {
     IpAddr::from([127, 0, 0, last])
@@ -181,8 +181,31 @@ fn a_node_says_how_to_join_it_and_names_the_port_of_a_silent_seed() {
         assert!(log.contains(words), "{words}: {log}");
     }
     let words = ["kv", "get", "color", "--http", &node.http.to_string()];
-    let errors = crate::common::binary().args(words).output().unwrap().stderr;
+    let errors = binary().args(words).output().unwrap().stderr;
     let errors = String::from_utf8(errors).unwrap();
     assert!(errors.contains("has reached none of its seeds"), "{errors}");
     assert_eq!(errors.lines().count(), 1, "there is one hint: {errors}");
+}
+
+#[test]
+fn seeds_may_be_separated_by_blanks_or_line_ends_at_every_entrance() {
+    let dir = Dir::new("blanks");
+    let [ada, bob, eve] = ["ada", "bob", "eve"].map(|name| Node::start(&dir, name, &[]));
+    let (seeds, http) = (format!("{}\n{}\n", bob.join(), eve.join()), ada.http.to_string());
+    assert!(binary().args(["join", &seeds, "--http", &http]).output().unwrap().status.success());
+    ada.wait_live(3);
+
+    let check = |flags: &[&str], variable: &str| {
+        let mut command = binary();
+        command.args(["node", "--check", "--name", "n"]).args(flags).env("KV_DEMO_JOIN", variable);
+        let output = command.output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(text.contains(r#"["127.0.0.1:1", "127.0.0.1:2"]"#), "{text}");
+    };
+    check(&["--join", "127.0.0.1:1 127.0.0.1:2"], "");
+    check(&[], "127.0.0.1:1\r\n127.0.0.1:2\r\n");
+    for table in ["defaults", "nodes.n"] {
+        let text = format!("[{table}]\nbind = '127.0.0.1'\njoin = \"127.0.0.1:1\\n127.0.0.1:2\"\n");
+        check(&["--config", dir.file("seeds.toml", &text).to_str().unwrap()], "");
+    }
 }

@@ -13,6 +13,7 @@ use crate::tag::Tag;
 
 use super::lenient::{Lenient, StringList};
 use super::nesting::too_deep;
+use super::seed::split_seeds;
 use super::{
     ConfigError, FileFlag, NodeFile, Place, Problem, SEED_PORT, advertise_of, own_port, read_addr,
     read_http_bind,
@@ -53,7 +54,9 @@ pub(super) fn parse_all(text: &str) -> Result<Vec<NodeFile>, ConfigError> {
 pub(super) fn read_node(name: &str, node: &Table<'_>) -> Result<NodeFile, ConfigError> {
     let seed =
         |given: &str| given.parse().map_err(|_| Problem::BadJoin { given: given.to_owned() });
-    let seeds = node.all("join", seed)?;
+    let lists =
+        node.all("join", |list| split_seeds(list).map(seed).collect::<Result<Vec<_>, _>>())?;
+    let seeds = lists.into_iter().flatten().collect();
     let Some(bind) = node.one("bind", address("bind", SEED_PORT))? else {
         let (name, example) = (name.to_owned(), " = \"IP:PORT\"");
         return Err(

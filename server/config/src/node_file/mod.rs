@@ -82,7 +82,7 @@ pub(crate) use lenient::read_setting;
 pub use member::{MemberFile, MemberKind, MemberQuery, load_member};
 pub use overrides::Overrides;
 pub use seed::LAN_OPEN;
-pub use seed::{BadAddr, BadSeed, SEED_PORT, Seed, SeedAddr, SeedPlace};
+pub use seed::{BadAddr, BadSeed, SEED_PORT, Seed, SeedAddr, SeedPlace, split_seeds};
 pub use values::{millis, pause, read_switch, retention, switch};
 
 // Names in released versions.

@@ -218,6 +218,18 @@ pub enum BadSeed {
     },
 }
 
+/// Splits a list of seeds that are separated by commas, line ends or blanks, as in the output of `dig +short`.
+///
+/// A member's name may contain blanks, so `my node/db1` stays one seed.
+pub fn split_seeds(text: &str) -> impl Iterator<Item = &str> {
+    let items = text.split([',', '\n', '\r']).map(str::trim);
+    let words = items.flat_map(|item| {
+        let is_one_seed = item.parse::<Seed>().is_ok();
+        item.split(move |letter: char| !is_one_seed && letter.is_whitespace())
+    });
+    words.filter(|word| !word.is_empty())
+}
+
 impl FromStr for Seed {
     type Err = BadSeed;
 
