@@ -34,9 +34,9 @@ const HEADER_LEN: usize = 2;
 /// Maximum length of a frame in bytes, with its header.
 const FRAME_MAX: usize = HEADER_LEN + u16::MAX as usize;
 /// Capacity of a buffer in bytes, and thus the maximum that one system call moves.
-const BUFFER_LEN: usize = 2 * FRAME_MAX;
+const BUFFER_LEN: usize = 4 * FRAME_MAX;
 /// Maximum number of unused buffers that a thread keeps.
-const SPARE_MAX: usize = 32;
+const SPARE_MAX: usize = 16;
 
 thread_local! {
     /// Memory for the buffers of this thread's streams. Reuse saves filling a new buffer with zeros for each request.
@@ -198,6 +198,27 @@ impl<S: AsyncRead + AsyncWrite + Unpin> NoiseStream<S> {
         polled.map_ok(|()| len)
     }
 
+    /// Decrypts into `buffer` until that is full or the stream has ended. The buffer may have got data whatever the result.
+    fn poll_fill(
+        &mut self,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        while buffer.remaining() > 0 {
+            if !self.decrypted.is_empty() {
+                let len = self.decrypted.filled().len().min(buffer.remaining());
+                buffer.put_slice(&self.decrypted.filled()[..len]);
+                self.decrypted.consume(len);
+            } else if !self.decrypt_frame()? && ready!(self.poll_receive(context))? == 0 {
+                if self.received.is_empty() {
+                    break;
+                }
+                return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+
     /// Writes all unsent frames to the socket.
     fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.unsent.is_empty() {
@@ -216,27 +237,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for NoiseStream<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let this = self.get_mut();
         let room = buffer.remaining();
-        while buffer.remaining() > 0 {
-            if !this.decrypted.is_empty() {
-                let len = this.decrypted.filled().len().min(buffer.remaining());
-                buffer.put_slice(&this.decrypted.filled()[..len]);
-                this.decrypted.consume(len);
-            } else if !this.decrypt_frame()? {
-                // The socket is read only while the caller has got nothing, because that read may have to wait.
-                if buffer.remaining() < room {
-                    break;
-                }
-                if ready!(this.poll_receive(context))? == 0 {
-                    if this.received.is_empty() {
-                        break;
-                    }
-                    return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
-                }
-            }
-        }
-        Poll::Ready(Ok(()))
+        let polled = self.get_mut().poll_fill(context, buffer);
+        // A complete response may precede a reset. The caller gets the data first, and its next read fails or ends.
+        if buffer.remaining() < room { Poll::Ready(Ok(())) } else { polled }
     }
 }
 
@@ -316,7 +320,7 @@ mod tests {
     async fn bytes_arrive_however_the_network_cuts_them_and_idle_streams_hold_no_buffers() {
         for capacity in [61, 50_000, 1 << 20] {
             let (mut near, mut far) = connect(capacity).await;
-            for len in [1, FRAME_MAX - 18, FRAME_MAX - 17, BUFFER_LEN, 300_000] {
+            for len in [1, FRAME_MAX - 18, FRAME_MAX - 17, BUFFER_LEN, 600_000] {
                 let text: Vec<u8> = (0..=250).cycle().take(len).collect();
                 let mut received = vec![0; len];
                 let send = async { near.write_all(&text).await.and(near.flush().await) };
