@@ -26,6 +26,8 @@ const SERVERS: &str = "operator/raft/configuration";
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum number of checks until a change is reported as slow.
 const CHECKS_MAX: usize = 50;
+/// Number of checks after which a change of the members is requested again.
+const CHECKS_PER_REQUEST: usize = 5;
 /// Number of checks without a leader after which this is no ordinary election.
 const ELECTION_CHECKS: usize = 15;
 
@@ -247,6 +249,35 @@ fn wait(client: &Client, condition: impl Fn(&[Server]) -> bool) -> Result<(), Op
     Err(OperateError::Slow)
 }
 
+/// Requests a change of the members, and waits until `is_done` returns true. `pause` is the time between two checks.
+///
+/// A follower passes a valid request on to the leader, and never learns whether the leader has refused it. Suppose that two
+/// operators each remove a server at the same time. The leader accepts one change at a time, and drops the second request.
+/// So the request is repeated. It then succeeds, or the follower has learned of the first change and gives the reason.
+fn change_members(
+    mut request: impl FnMut() -> Result<String, ClientError>,
+    mut is_done: impl FnMut() -> Result<bool, ClientError>,
+    pause: Duration,
+) -> Result<(), OperateError> {
+    request()?;
+    let mut refusal = None;
+    for check in 0..CHECKS_MAX {
+        if is_done()? {
+            return Ok(());
+        }
+        // A refusal is not final, because the change in progress that causes it may be this command's own.
+        if check > 0 && check.is_multiple_of(CHECKS_PER_REQUEST) {
+            refusal = match request() {
+                Ok(_) => None,
+                Err(refusal @ ClientError::Refused { .. }) => Some(refusal),
+                Err(error) => return Err(error.into()),
+            };
+        }
+        std::thread::sleep(pause);
+    }
+    Err(refusal.map_or(OperateError::Slow, OperateError::Client))
+}
+
 /// Removes a server from the cell permanently.
 ///
 /// # Errors
@@ -268,8 +299,9 @@ pub fn remove(
             Format::Json => transfer(client, None, format, &mut io::sink())?,
         }
     }
-    client.ask_path("DELETE", &format!("operator/raft/peer?id={}", server.id), "")?;
-    wait(client, |servers| servers.iter().all(|other| other.id != server.id))?;
+    let path = format!("operator/raft/peer?id={}", server.id);
+    let is_removed = || Ok(servers(client)?.iter().all(|other| other.id != server.id));
+    change_members(|| client.ask_path("DELETE", &path, ""), is_removed, CHECK_INTERVAL)?;
     Ok(format.print_change(&server.name, "removed", "is removed", out)?)
 }
 
@@ -286,8 +318,9 @@ pub fn add(
 ) -> Result<(), OperateError> {
     let is_candidate = |server: &Server| server.is_alive && !server.votes;
     let server = choose(servers_with_leader(client)?, name, is_candidate)?;
-    client.ask_path("PUT", &format!("operator/raft/voter?id={}", server.id), "")?;
-    wait(client, |servers| servers.iter().any(|other| other.id == server.id && other.votes))?;
+    let path = format!("operator/raft/voter?id={}", server.id);
+    let votes = || Ok(servers(client)?.iter().any(|other| other.id == server.id && other.votes));
+    change_members(|| client.ask_path("PUT", &path, ""), votes, CHECK_INTERVAL)?;
     Ok(format.print_change(&server.name, "voter", "votes", out)?)
 }
 
@@ -331,6 +364,28 @@ mod tests {
         let [id, name, address] = [id, name, ""].map(str::to_owned);
         let health = if is_alive { Health::Healthy } else { Health::Unreachable };
         Server { id, name, address, leads: false, votes: true, is_alive, health }
+    }
+
+    /// Requests a change at a server that accepts the first request and refuses the others if `refuses` is set. The change
+    /// takes effect with the request whose number is `done_at`.
+    fn change(refuses: bool, done_at: usize) -> Result<(), String> {
+        let requests = std::cell::Cell::new(0);
+        let request = || {
+            if requests.replace(requests.get() + 1) > 0 && refuses {
+                return Err(ClientError::Refused { status: 409, why: "no quorum".to_owned() });
+            }
+            Ok(String::new())
+        };
+        let is_done = || Ok(requests.get() >= done_at);
+        change_members(request, is_done, Duration::ZERO).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn a_change_that_the_leader_has_dropped_succeeds_later_or_reports_the_refusal() {
+        assert_eq!(change(false, 2), Ok(()));
+        assert_eq!(change(true, usize::MAX), Err("no quorum".to_owned()));
+        assert_eq!(change(true, 3), Ok(()), "the first request was only slow");
+        assert_eq!(change(false, usize::MAX), Err(OperateError::Slow.to_string()));
     }
 
     #[test]
