@@ -154,11 +154,17 @@ fn a_first_attempt_whose_date_is_too_old_starts_over() {
     let dir = Dir::new("retry-redated");
     let cell = Cell::start(&dir);
     let (server, delay) = (cell.http, std::sync::Once::new());
+    let first_check = std::sync::OnceLock::new();
     let node = start_node(&dir, &cell, move |request| {
+        let pass_on = || exchange(&mut connect(server), request);
         if request.starts_with("PUT") {
             delay.call_once(|| evict_replies(server));
+        } else if !delay.is_completed() {
+            // The eviction may keep the server from answering a health check in time. The node would then send a second
+            // copy of the write.
+            return Some(first_check.get_or_init(pass_on).clone());
         }
-        Some(exchange(&mut connect(server), request))
+        Some(pass_on())
     });
     assert_eq!(ask(node.http, "PUT /v1/kv/new?cas=0", "v"), (200, "true".to_owned()));
 }
