@@ -74,6 +74,8 @@ func main() {
 	size := flag.Int("size", 128, "bytes of a value")
 	keys := flag.Int("keys", 10_000, "that there are")
 	onlyPuts := flag.Bool("only-puts", false, "measure no gets, and so store no keys in advance")
+	warmUp := flag.Float64("warm-up", 1, "seconds of puts that do not count")
+	raw := flag.Bool("raw", false, "also measure gets of the bare value, at a cell")
 	flag.Parse()
 	addrs := strings.Split(*servers, ",")
 	stores := make([]store, *clients)
@@ -146,9 +148,12 @@ func main() {
 		}
 		group.Wait()
 	}
-	run("", 1, put)
+	run("", *warmUp, put)
 	run("put", *seconds, put)
 	if !*onlyPuts {
 		run("get", *seconds, func(s store, key string) error { return s.get(ctx, key) })
+	}
+	if *raw {
+		run("get?raw", *seconds, func(s store, key string) error { return s.get(ctx, key+"?raw") })
 	}
 }
