@@ -33,6 +33,9 @@ pub const CHECK_NEEDS_TOKEN: &str = "Permission denied: the check of a named tok
 
 /// Header to which each proxy appends the address of its client.
 pub const FORWARDED_FOR: &str = "x-forwarded-for";
+/// Further headers that proxies add. Many configurations of nginx set only one of them.
+const OTHER_PROXY_HEADERS: [&str; 5] =
+    ["forwarded", "via", "x-forwarded-host", "x-forwarded-proto", "x-real-ip"];
 /// Maximum number of addresses that are taken from [`FORWARDED_FOR`].
 const FORWARDED_HOPS_MAX: usize = 4;
 
@@ -70,9 +73,27 @@ pub fn client_addr(head: &Parts) -> Option<SocketAddr> {
 /// clients may be anywhere, so a request that is marked as forwarded is not local.
 #[must_use]
 pub fn is_local(head: &Parts) -> bool {
-    client_addr(head).is_some_and(|addr| addr.ip().to_canonical().is_loopback())
-        && !head.headers.contains_key(header::FORWARDED)
+    client_addr(head).is_some_and(|addr| is_loopback(addr.ip()))
         && !head.headers.contains_key(FORWARDED_FOR)
+        && !is_forwarded_from_afar(&head.headers)
+}
+
+/// Returns whether a proxy has forwarded a request for a client that may be on another machine.
+///
+/// A node is a proxy too, and appends its client's address to [`FORWARDED_FOR`] when it forwards to a cell. The request
+/// of a node's local client has only loopback addresses there.
+#[must_use]
+pub fn is_forwarded_from_afar(headers: &HeaderMap) -> bool {
+    let has_only_loopback = |line: &HeaderValue| {
+        let is_local = |hop: &str| hop.trim().parse().is_ok_and(is_loopback);
+        line.to_str().is_ok_and(|line| line.split(',').all(is_local))
+    };
+    OTHER_PROXY_HEADERS.iter().any(|name| headers.contains_key(*name))
+        || !headers.get_all(FORWARDED_FOR).iter().all(has_only_loopback)
+}
+
+const fn is_loopback(ip: IpAddr) -> bool {
+    ip.to_canonical().is_loopback()
 }
 
 /// Responds with status 401, which makes a browser ask for the token. The user name is ignored.
@@ -111,12 +132,16 @@ pub fn hides_origin(headers: &HeaderMap) -> bool {
 /// page, which lets its own name resolve to this server (DNS rebinding). Over TLS other names are accepted too,
 /// because a browser has found the name in this server's certificate.
 ///
+/// A request without `Host` is accepted, because no browser omits that header. HTTP/1.0 does not require it, and the
+/// health checks of `HAProxy` leave it out.
+///
 /// Names under `.invalid` are never accepted. A node forwards under such a name the requests that only a server with
 /// tokens may answer.
 #[must_use]
 pub fn is_asked_by_address(headers: &HeaderMap) -> bool {
     let is_verified = |host: &str| headers.contains_key(OVER_TLS) && !host.ends_with(".invalid");
-    host(headers).is_some_and(|host| is_ip_or_localhost(host) || is_verified(host))
+    !headers.contains_key(header::HOST)
+        || host(headers).is_some_and(|host| is_ip_or_localhost(host) || is_verified(host))
 }
 
 /// Returns whether a browser addresses the server by a domain name, which may be DNS rebinding.
@@ -211,6 +236,18 @@ mod tests {
             [("accept-language", "*"), ("sec-fetch-mode", "cors"), ("user-agent", "node")];
         for program in [&node_js[..], &[("user-agent", "python-requests/2.32")], &[]] {
             assert!(!is_browser("node-1:30500", program), "{program:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_chain_of_loopback_addresses_is_not_from_afar() {
+        assert!(!is_forwarded_from_afar(&headers(&[])));
+        assert!(!is_forwarded_from_afar(&headers(&[(FORWARDED_FOR, "127.0.0.1, ::1")])));
+        for hops in ["192.0.2.1", "192.0.2.1, 127.0.0.1", "127.0.0.1, 192.0.2.1", "unknown", ""] {
+            assert!(is_forwarded_from_afar(&headers(&[(FORWARDED_FOR, hops)])), "{hops}");
+        }
+        for name in OTHER_PROXY_HEADERS {
+            assert!(is_forwarded_from_afar(&headers(&[(name, "127.0.0.1")])), "{name}");
         }
     }
 

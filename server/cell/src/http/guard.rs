@@ -11,7 +11,7 @@ use rumormill_host::access::{Access, Caller};
 use rumormill_host::forward::RULES_REQUIRED;
 use rumormill_host::guard::{
     CHECK_NEEDS_TOKEN, CONSUL_TOKEN, Password, TEAM_CHECK, fits_header, is_asked_by_address,
-    is_cross_site, request_secret,
+    is_cross_site, is_forwarded_from_afar, request_secret,
 };
 use rumormill_host::http_error::HttpError;
 use rumormill_host::refusal_code::RefusalCode;
@@ -104,6 +104,18 @@ pub(super) fn check(
     caller.ok_or(AccessDenied { why, has_wrong_token: true, code: Some(RefusalCode::UnknownToken) })
 }
 
+/// Refuses a client without a token whose request a proxy or a node has forwarded from another machine.
+///
+/// Such a client may use the keys and locks of a server without a token, but must not operate that server.
+pub(super) fn require_local(has_token: bool, headers: &HeaderMap) -> Result<(), AccessDenied> {
+    if has_token || !is_forwarded_from_afar(headers) {
+        return Ok(());
+    }
+    let why = "Permission denied: a server without a token accepts this request only from its own host, and not through \
+               a proxy: run the command there, or start the server with --http-token-file";
+    Err(AccessDenied { why, has_wrong_token: false, code: None })
+}
+
 /// Returns the headers that identify the client, to be copied into a forwarded request.
 pub(super) fn credentials(headers: &HeaderMap) -> HeaderMap {
     let kept = [CONSUL_TOKEN, header::AUTHORIZATION];
@@ -174,7 +186,7 @@ mod tests {
                 "{host}"
             );
         }
-        assert!(check_get(None, &[]).is_err());
+        assert_eq!(check_get(None, &[]), Ok(()), "HTTP/1.0 needs no host");
     }
 
     #[test]

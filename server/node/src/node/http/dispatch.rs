@@ -17,6 +17,7 @@ use rumormill_host::guard::{
 };
 use rumormill_host::http_error::HttpError;
 use rumormill_host::http_server::{accept_client, client_method, reject_client};
+use rumormill_host::precondition::refuse_conditional_write;
 use tokio::time::timeout;
 
 use super::guard::Trusted;
@@ -55,6 +56,12 @@ pub(super) async fn dispatch(State(state): State<HttpState>, request: Request) -
     }
     if permit.caller.name().is_some() {
         head.extensions.insert(Trusted);
+    }
+    // Forwarded writes are checked too, because a cell of release 0.1.9 would ignore their conditions.
+    if (route.is_change() || !head.method.is_safe())
+        && let Err(refusal) = refuse_conditional_write(&head.headers)
+    {
+        return refusal.into_response();
     }
     head.extensions.insert(permit.clone());
     head.extensions.insert(argument);
@@ -146,11 +153,19 @@ impl HttpState {
         if has_secret && self.access.has_rules() {
             return ask_for_token(UNKNOWN_TOKEN);
         }
-        let clients =
-            if self.requires_local_token() { "all clients" } else { "other hosts and proxies" };
+        if self.token.is_none() && !self.access.has_rules() {
+            return ask_for_token(
+                "this node requires a token, but has none: start the node with --http-token-file or --access-file",
+            );
+        }
+        let clients = if self.requires_local_token() {
+            "all clients, also from those on its own machine"
+        } else {
+            "other hosts and proxies"
+        };
         ask_for_token(format!(
-            "this node requires a token from {clients}: send `Authorization: Bearer TOKEN`, or give the command \
-             --token-file or KV_DEMO_HTTP_TOKEN"
+            "this node requires a token from {clients}: give the command --token-file FILE or KV_DEMO_HTTP_TOKEN, or \
+             send `Authorization: Bearer TOKEN`"
         ))
     }
 }

@@ -2,13 +2,13 @@
 //! [`Operator`].
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use axum::Json;
 use axum::extract::{FromRequestParts, RawQuery, State};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{StatusCode, header};
 use bytes::Bytes;
 use kv_config::Seed;
 use kv_config::answers::{
@@ -16,7 +16,7 @@ use kv_config::answers::{
 };
 use kv_config::resolve::{Addresses, LookupResult};
 use rumormill::SEEDS_MAX;
-use rumormill_host::guard::{client_addr, is_asked_by_address};
+use rumormill_host::guard::{is_asked_by_address, is_local};
 
 use super::guard::{Trusted, admit};
 use super::query::QueryParams;
@@ -37,24 +37,20 @@ impl<S: Send + Sync> FromRequestParts<S> for Operator {
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, HttpError> {
         let check = |parts: &Parts| {
-            let peer = client_addr(parts).map(|addr| addr.ip());
             let has_token = parts.extensions.get::<Trusted>().is_some();
-            let authorized = authorize(peer, has_token, &parts.headers);
+            let authorized = authorize(parts, has_token);
             authorized.map_err(|why| HttpError::new(StatusCode::FORBIDDEN, why))
         };
         admit(parts, check).map(Self)
     }
 }
 
-fn authorize(
-    peer: Option<IpAddr>,
-    has_token: bool,
-    headers: &HeaderMap,
-) -> Result<(), &'static str> {
-    if !has_token && !peer.is_some_and(|ip| ip.to_canonical().is_loopback()) {
+fn authorize(head: &Parts, has_token: bool) -> Result<(), &'static str> {
+    let headers = &head.headers;
+    if !has_token && !is_local(head) {
         return Err(
-            "a node is operated from its own host: run the command there, or start the node with \
-                    --http-token-file",
+            "a node is operated from its own host, and not through a proxy: run the command there, or start the node \
+             with --http-token-file",
         );
     }
     if !headers.contains_key(OPERATOR) || headers.contains_key(header::ORIGIN) {
@@ -210,14 +206,22 @@ async fn leave_and_report(
 
 #[cfg(test)]
 mod tests {
+    use std::net::IpAddr;
+
+    use axum::extract::ConnectInfo;
+    use axum::http::Request;
+
     use super::*;
 
-    fn headers(pairs: &[(&'static str, &'static str)]) -> HeaderMap {
-        let mut headers = HeaderMap::new();
-        for &(name, value) in pairs {
-            headers.insert(name, value.parse().unwrap());
+    fn head(peer: Option<IpAddr>, pairs: &[(&'static str, &'static str)]) -> Parts {
+        let (mut head, ()) = Request::new(()).into_parts();
+        if let Some(peer) = peer {
+            head.extensions.insert(ConnectInfo(SocketAddr::new(peer, 1)));
         }
-        headers
+        for &(name, value) in pairs {
+            head.headers.insert(name, value.parse().unwrap());
+        }
+        head
     }
 
     #[test]
@@ -228,8 +232,8 @@ mod tests {
             ("::ffff:127.0.0.1", "localhost:30500"),
             ("127.0.0.2", "127.0.0.2"),
         ] {
-            let headers = headers(&[("kv-demo-operator", "1"), ("host", host)]);
-            assert_eq!(authorize(peer.parse().ok(), false, &headers), Ok(()), "{peer} {host}");
+            let head = head(peer.parse().ok(), &[("kv-demo-operator", "1"), ("host", host)]);
+            assert_eq!(authorize(&head, false), Ok(()), "{peer} {host}");
         }
     }
 
@@ -237,9 +241,14 @@ mod tests {
     fn remote_hosts_and_web_pages_are_rejected() {
         let here: Option<IpAddr> = "127.0.0.1".parse().ok();
         let good = [("kv-demo-operator", "1"), ("host", "127.0.0.1:30500")];
-        let refused = |peer, pairs: &[_]| authorize(peer, false, &headers(pairs)).unwrap_err();
+        let refused = |peer, pairs: &[_]| authorize(&head(peer, pairs), false).unwrap_err();
         assert!(refused("192.0.2.1".parse().ok(), &good).contains("own host"));
         assert!(refused(None, &good).contains("own host"));
+        for name in ["x-forwarded-for", "forwarded", "x-real-ip"] {
+            let proxied = [good[0], good[1], (name, "192.0.2.1")];
+            assert!(refused(here, &proxied).contains("proxy"), "{name}");
+            assert_eq!(authorize(&head(here, &proxied), true), Ok(()));
+        }
         // A cross-site form can post, but cannot set this header.
         assert!(refused(here, &good[1..]).contains("web pages"));
         let from_page = [good[0], good[1], ("origin", "http://example.org")];
