@@ -212,8 +212,11 @@ def requests_time_out_on_hanging_disk(context: Context) -> None:
     key_file = disk.path / "keys"
     key_file.touch(0o600)
     key_file.write_text(context.cli("keygen").stdout)
-    node = context.node("a", "--encrypt-key-file", key_file, data_dir=disk.path / "a")
-    node.headers["kv-demo-operator"] = "1"
+    token_file = context.folder / "token"
+    token_file.touch(0o600)
+    token_file.write_text("s3cret")
+    node = context.node("a", "--encrypt-key-file", key_file, "--http-token-file", token_file, data_dir=disk.path / "a")
+    node.headers.update({"kv-demo-operator": "1", "Authorization": "Bearer s3cret"})
     node.wait_ready()
     requests = [
         ("GET", "/backup", None),

@@ -88,7 +88,7 @@ pub(crate) fn proxy_for(addr: &SeedAddr) -> Option<Proxy> {
 }
 
 /// Returns whether a host means the machine of whoever connects to it. No name is resolved.
-fn is_this_machine(host: &str) -> bool {
+pub(crate) fn is_this_machine(host: &str) -> bool {
     match host.parse().map(|ip: IpAddr| ip.to_canonical()) {
         Ok(ip) => ip.is_loopback() || ip.is_unspecified(),
         Err(_) => host.strip_suffix('.').unwrap_or(host).eq_ignore_ascii_case("localhost"),

@@ -1,23 +1,25 @@
 //! Commands that operate a running node: `join`, `forget`, `leave`, `keys`.
 
-use std::io::{self, Read as _, Write};
+mod keys;
+
+use std::io::{self, Write};
 use std::net::{IpAddr, SocketAddr};
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kv_config::answers::{JOIN_WAIT_MAX_MS, JoinOutcome, JoinView, KeysView, MemberView};
-use kv_config::keys::{self, KeyFile, KeyFileError};
+use kv_config::answers::{JOIN_WAIT_MAX_MS, JoinOutcome, JoinView, MemberView};
+use kv_config::keys::KeyFileError;
 use kv_config::member_role::CELL;
 use kv_config::port_diagnosis::CELL_JOINED;
 use kv_config::terminal::{escape, escape_json};
-use kv_config::text_file;
 use kv_config::{BadSeed, Seed, SeedAddr};
-use rumormill::Keyring;
 use rumormill_mio::Clock;
 use serde_json::json;
 use thiserror::Error;
-use zeroize::Zeroizing;
 
+pub use self::keys::{
+    KeyClient, KeyStep, change_key, install_keys, install_keys_as, list_keys, list_keys_as,
+    remove_key, use_key,
+};
 use crate::client::{NodeClient, RequestError};
 use crate::members::{MembersFormat, print_json};
 use crate::routing::is_live_node;
@@ -26,8 +28,6 @@ use crate::routing::is_live_node;
 const REQUEST_TIME: Duration = Duration::from_secs(5);
 /// Interval at which `leave` checks whether the process has ended.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
-/// Maximum length of keys read from standard input, in bytes.
-const INPUT_LEN_MAX: u64 = 64 << 10;
 
 /// Reason why a command failed: one line that names the fix.
 #[derive(Debug, Error)]
@@ -108,9 +108,8 @@ pub fn join_as(
     if wait > Duration::from_millis(JOIN_WAIT_MAX_MS) {
         return Err(OperateError::TooPatient);
     }
-    // A list copied from a configuration is separated by commas.
-    let seeds = seeds.iter().flat_map(|seed| seed.split(',')).map(str::trim);
-    let seeds = seeds.filter(|seed| !seed.is_empty()).map(str::parse);
+    // One argument may hold a whole list, such as a variable from a configuration.
+    let seeds = seeds.iter().flat_map(|list| kv_config::split_seeds(list)).map(str::parse);
     let seeds = seeds.collect::<Result<Vec<Seed>, _>>()?;
     if seeds.is_empty() {
         return Err(OperateError::NoSeed);
@@ -268,149 +267,9 @@ pub fn leave_and_report_losses(
     Ok(has_losses)
 }
 
-/// Prints the fingerprints of the node's keys.
-///
-/// # Errors
-///
-/// [`OperateError`].
-pub fn list_keys(addr: &SeedAddr, out: &mut impl Write) -> Result<(), OperateError> {
-    list_keys_as(addr, MembersFormat::Table, out)
-}
-
-/// Like [`list_keys`], with a choice of the output format.
-#[doc(hidden)]
-pub fn list_keys_as(
-    addr: &SeedAddr,
-    format: MembersFormat,
-    out: &mut impl Write,
-) -> Result<(), OperateError> {
-    Ok(print_keys("", &NodeClient::new(addr.clone()).keys()?, format, out)?)
-}
-
-/// Installs the keys from a file, or from standard input for `-`.
-///
-/// # Errors
-///
-/// [`OperateError`]; keys before the failing one stay installed.
-pub fn install_keys(
-    addr: &SeedAddr,
-    file: &Path,
-    out: &mut impl Write,
-) -> Result<(), OperateError> {
-    install_keys_as(addr, file, MembersFormat::Table, out)
-}
-
-/// Like [`install_keys`], with a choice of the output format.
-#[doc(hidden)]
-pub fn install_keys_as(
-    addr: &SeedAddr,
-    file: &Path,
-    format: MembersFormat,
-    out: &mut impl Write,
-) -> Result<(), OperateError> {
-    let ring = if file.as_os_str() == "-" { read_input()? } else { KeyFile::open(file)?.1 };
-    for key in ring.keys() {
-        let text = keys::to_text(key);
-        let view = NodeClient::new(addr.clone()).change_keys("install", &[], text.as_bytes())?;
-        print_keys("installed", &view, format, out)?;
-    }
-    Ok(())
-}
-
-fn read_input() -> Result<Keyring, KeyFileError> {
-    let path = || PathBuf::from("standard input");
-    let mut bytes = Zeroizing::new(Vec::new());
-    let read = io::stdin().lock().take(INPUT_LEN_MAX).read_to_end(&mut bytes);
-    read.map_err(|reason| KeyFileError::Unreadable { path: path(), reason })?;
-    let text = text_file::decode(core::mem::take(&mut *bytes));
-    let text = text.map_err(|reason| KeyFileError::NoText { path: path(), reason })?;
-    let wrong = |(line, reason)| KeyFileError::Text { path: path(), line, reason };
-    keys::parse(&Zeroizing::new(text)).map_err(wrong)
-}
-
-/// Makes another installed key the primary key.
-///
-/// # Errors
-///
-/// [`OperateError`].
-pub fn use_key(
-    addr: &SeedAddr,
-    fingerprint: &str,
-    out: &mut impl Write,
-) -> Result<(), OperateError> {
-    change_key(addr, KeyStep::Use, fingerprint, false, MembersFormat::Table, out)
-}
-
-/// Removes a key from the node's keyring.
-///
-/// # Errors
-///
-/// [`OperateError`].
-pub fn remove_key(
-    addr: &SeedAddr,
-    fingerprint: &str,
-    out: &mut impl Write,
-) -> Result<(), OperateError> {
-    change_key(addr, KeyStep::Remove, fingerprint, false, MembersFormat::Table, out)
-}
-
-/// A step of a key rotation that can cut off other members.
-#[doc(hidden)]
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KeyStep {
-    /// Makes a key the primary key.
-    Use,
-    /// Removes a key.
-    Remove,
-}
-
-/// Takes a step of a key rotation. If `is_forced`, members that cannot follow do not prevent the step.
-///
-/// # Errors
-///
-/// [`OperateError`].
-#[doc(hidden)]
-pub fn change_key(
-    addr: &SeedAddr,
-    step: KeyStep,
-    fingerprint: &str,
-    is_forced: bool,
-    format: MembersFormat,
-    out: &mut impl Write,
-) -> Result<(), OperateError> {
-    let (path, what) = match step {
-        KeyStep::Use => ("use", "primary"),
-        KeyStep::Remove => ("remove", "removed"),
-    };
-    let mut query = vec![("key", fingerprint)];
-    query.extend(is_forced.then_some(("force", "true")));
-    let view = NodeClient::new(addr.clone()).change_keys(path, &query, b"")?;
-    Ok(print_keys(what, &view, format, out)?)
-}
-
-/// Prints the keyring. `what` describes the change, if the request has changed a key.
-fn print_keys(
-    what: &str,
-    view: &KeysView,
-    format: MembersFormat,
-    out: &mut impl Write,
-) -> io::Result<()> {
-    if format == MembersFormat::Json {
-        return writeln!(out, "{}", escape_json(&serde_json::to_string(view)?));
-    }
-    if let Some(key) = &view.changed {
-        writeln!(out, "{key} {what}; the node's keys are now")?;
-    }
-    for (index, key) in view.keys.iter().enumerate() {
-        let role = if index == 0 { "primary: encrypts and decrypts" } else { "decrypts" };
-        writeln!(out, "  {key}  {role}")?;
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
-    use std::io::{BufRead as _, BufReader};
+    use std::io::{BufRead as _, BufReader, Read as _};
     use std::net::TcpListener;
 
     use super::*;

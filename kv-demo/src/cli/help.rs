@@ -143,7 +143,8 @@ only you can read, and give the same file to every node and server:
 pub(super) const NODE: &str = "\
 Run a node: gossip, a key-value store and service discovery.
 
-A node must be told where its data lives, with --data-dir, --in-memory or --dev. `kv-demo node -h` shows how to try \
+A node must be told where its data lives, with --data-dir, --in-memory or --dev. Beyond loopback, a node also needs \
+the gossip key of --encrypt-key-file. `kv-demo node -h` shows how to try \
 a cluster on one machine.
 
 Each flag is also a variable and a key of the configuration file. For example, --data-dir is KV_DEMO_DATA_DIR and \
@@ -166,7 +167,7 @@ variables, and variables override the file. One file serves the nodes and server
 
 Create the secrets once, and copy them with the file to every machine:
 
-  (umask 077; kv-demo keygen > keys; kv-demo keygen > token)
+  kv-demo keygen > keys; kv-demo keygen > token
   kv-demo node --config cluster.toml --name node1      # on every machine
   kv-demo cell --config cluster.toml --name server1    # on three machines
   export KV_DEMO_ADDR=127.0.0.1:30500     # commands use this machine's node
@@ -247,6 +248,8 @@ If no server answers for the time --ttl, or if someone deletes the key, the lock
 processes get SIGTERM, and 5 s later SIGKILL. On Linux the same happens when this process is killed, and the next \
 client in the queue gets the lock at once. If the whole machine crashes or is disconnected, the others wait for --ttl \
 and 5 s, both up to a quarter longer.
+
+Signals are forwarded to the command. On Linux, a command that Ctrl-Z has suspended keeps the lock.
 
 The exit code is the command's; 1 if the command did not run or lost the lock; 75 if the lock was still taken after \
 --wait.";
@@ -344,12 +347,13 @@ Print membership changes seen by a running node, and run a command for them.
 The command runs in a shell, with the environment and input of Serf's event handlers, so handlers written for Serf \
 work: SERF_EVENT is member-join, member-update, member-leave, member-failed or member-reap; SERF_SELF_NAME, \
 SERF_SELF_ROLE and SERF_TAG_... describe the watched node. Standard input has a line for each member: name, IP \
-address, role and tags, separated by tabs. The first call reports the current members, as member-join.
+address, role and tags, separated by tabs. Line breaks, other control characters and commas within a tag are escaped as for `printf %b`. \
+The first call reports the current members, as member-join.
 
 Only one call runs at a time. Changes that happen meanwhile are reported afterwards, with several members in one call \
 if the event is the same. A call that fails or is killed by --timeout is reported on standard error and not repeated.
 
-The program exits with code 1 when the node stops. Ctrl-C and SIGTERM wait for the running call; a second signal \
+The program exits with code 69 when the node stops. Ctrl-C and SIGTERM wait for the running call; a second signal \
 kills it.";
 
 /// `kv-demo keys`.
@@ -364,6 +368,9 @@ with the new key. Finally remove the old key:
   kv-demo keys install new.key
   kv-demo keys use FINGERPRINT
   kv-demo keys remove OLD-FINGERPRINT
+
+A change needs a token, or proof of a current key. On the member's machine, the command takes that proof from the \
+member's key file if you may read that file. Otherwise give --encrypt-key-file with a copy.
 
 Each change is also written to the key file, so that it survives a restart; comments in the file are lost. If the \
 file is read-only, the keys are saved in the --data-dir. \

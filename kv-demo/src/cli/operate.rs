@@ -5,8 +5,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use kv_admin::operate::{self, OperateError};
+use kv_admin::operate::{self, KeyClient, OperateError};
 use kv_config::SeedAddr;
+use kv_config::keys::KeyChange;
 
 use super::client::format;
 use super::{HTTP_DEFAULT, values};
@@ -84,6 +85,10 @@ pub(crate) struct KeysArgs {
     /// Address of the HTTP API of a node, or of a cell's server
     #[arg(long, value_name = "HOST:PORT", value_parser = values::one_http_addr, default_value = HTTP_DEFAULT, global = true)]
     http: SeedAddr,
+    /// File with one of the member's current keys, as proof that you may change them without a token. By default, the
+    /// command reads the key file of a member on this machine
+    #[arg(long, value_name = "FILE", global = true)]
+    encrypt_key_file: Option<PathBuf>,
     #[command(subcommand)]
     command: KeysCommand,
 }
@@ -118,22 +123,23 @@ pub(crate) enum KeysCommand {
 }
 
 impl KeysArgs {
+    /// Returns whether the command only reads.
+    pub(crate) const fn is_reading(&self) -> bool {
+        matches!(self.command, KeysCommand::List)
+    }
+
     pub(crate) fn run(&self) -> Result<(), OperateError> {
         let (addr, out) = (&self.http, &mut io::stdout().lock());
+        let client = || KeyClient::new(addr, self.encrypt_key_file.as_deref(), format());
         match &self.command {
             KeysCommand::List => operate::list_keys_as(addr, format(), out),
-            KeysCommand::Install { file } => operate::install_keys_as(addr, file, format(), out),
+            KeysCommand::Install { file } => client()?.install(file, out),
             KeysCommand::Use { fingerprint, force } => {
-                operate::change_key(addr, operate::KeyStep::Use, fingerprint, *force, format(), out)
+                client()?.change(&KeyChange::Use(fingerprint.clone()), *force, out)
             }
-            KeysCommand::Remove { fingerprint, force } => operate::change_key(
-                addr,
-                operate::KeyStep::Remove,
-                fingerprint,
-                *force,
-                format(),
-                out,
-            ),
+            KeysCommand::Remove { fingerprint, force } => {
+                client()?.change(&KeyChange::Remove(fingerprint.clone()), *force, out)
+            }
         }
     }
 }

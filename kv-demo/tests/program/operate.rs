@@ -1,13 +1,13 @@
 //! Operating running nodes: join, leave, keys; encrypted clusters and their rotation.
 
-use std::io::{BufRead as _, BufReader};
-use std::net::TcpListener;
+use std::io::{BufRead as _, BufReader, Write as _, read_to_string};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use crate::common::dns::Dns;
-use crate::common::{Dir, Node, binary, free_ports, lenient_http, refusal, wait_for};
+use crate::common::{Cell, Dir, Node, binary, free_ports, lenient_http, refusal, wait_for};
 use kv_demo::keys::{Fingerprint, KeyFile};
 use kv_demo::node::ChangeKind;
 use rumormill::Keyring;
@@ -193,6 +193,49 @@ fn operator_endpoints_refuse_web_pages() {
     }
 }
 
+/// Sends a request of HTTP/1.0 without `Host`, and returns the status of the response.
+fn raw_status(addr: SocketAddr, line: &str, header: &str, body: &str) -> u16 {
+    let mut socket = TcpStream::connect(addr).unwrap();
+    let len = body.len();
+    let text = format!(
+        "{line} HTTP/1.0\r\nkv-demo-operator: 1\r\n{header}content-length: {len}\r\n\r\n{body}"
+    );
+    socket.write_all(text.as_bytes()).unwrap();
+    read_to_string(socket).unwrap().split(' ').nth(1).unwrap().parse().unwrap()
+}
+
+#[test]
+fn clients_of_a_proxy_use_the_stores_but_operate_nothing() {
+    let dir = Dir::new("proxied");
+    let cell = Cell::start(&dir);
+    let node = Node::start(&dir, "n", &["--cell", &cell.http.to_string()]);
+    for addr in [cell.http, node.http] {
+        wait_for("the cell serves", || {
+            (raw_status(addr, "PUT /v1/kv/k", "", "v") == 200).then_some(())
+        });
+        assert_eq!(raw_status(addr, "GET /v1/status/leader", "", ""), 200);
+        assert_eq!(raw_status(addr, "GET /v1/redis/data", "", ""), 200);
+        for proxy in [
+            "x-forwarded-for: 192.0.2.7\r\n",
+            "forwarded: for=192.0.2.7\r\n",
+            "x-real-ip: 192.0.2.7\r\n",
+        ] {
+            assert_eq!(raw_status(addr, "PUT /v1/kv/k", proxy, "v"), 200);
+            for line in [
+                "GET /keys",
+                "POST /keys/remove?key=abcdef",
+                "DELETE /v1/operator/raft/peer?id=a",
+                "GET /v1/redis/data",
+            ] {
+                assert_eq!(raw_status(addr, line, proxy, ""), 403, "{line} {proxy}");
+            }
+            for line in ["POST /leave", "POST /decommission", "POST /join", "POST /forget"] {
+                assert_eq!(raw_status(node.http, line, proxy, ""), 403, "{line} {proxy}");
+            }
+        }
+    }
+}
+
 // ── Keys ────────────────────────────────────────────────────────────────────────────────────────
 
 #[test]
@@ -232,6 +275,41 @@ fn keys_are_shown_by_fingerprints_only() {
         assert!(!text.contains(secret.trim()), "{text}");
     }
     assert!(a.log().contains(&fingerprint(&new)), "{}", a.log());
+}
+
+#[test]
+fn a_local_client_changes_keys_only_with_proof_of_a_current_key() {
+    let dir = Dir::new("key-proof");
+    let (old, new) = (fresh_key(&dir, "old"), fresh_key(&dir, "new"));
+    let [old_text, new_text] = [&old, &new].map(|file| std::fs::read_to_string(file).unwrap());
+    let (node, node_file) = encrypted(&dir, "n", &old, &[]);
+    let cell_file = dir.file("cell.keys", &old_text);
+    let cell = Cell::start_with(&dir, &["--encrypt-key-file", cell_file.to_str().unwrap()]);
+    wait_for("the server listens", || TcpStream::connect(cell.http).ok());
+    for (addr, file) in [(node.http, node_file), (cell.http, cell_file)] {
+        let keys = |line: &str| {
+            let mut command = binary();
+            command.arg("keys").args(line.split(' ')).args(["--http", &addr.to_string()]);
+            command.current_dir(dir.path());
+            command
+        };
+        assert_eq!(raw_status(addr, "POST /keys/install", "", &new_text), 403);
+        let text = refusal(&mut keys("install new --encrypt-key-file new"));
+        assert!(text.contains("--encrypt-key-file FILE with a current key"), "{text}");
+        assert_eq!(ring(&file), ring(&old));
+        assert!(keys("install new --encrypt-key-file old").output().unwrap().status.success());
+        for step in ["use", "remove"] {
+            let line = format!("POST /keys/{step}?key={}", fingerprint(&new));
+            assert_eq!(raw_status(addr, &line, "", ""), 403, "{line}");
+        }
+        // Without the flag, the command reads the member's own file.
+        for line in [format!("use {}", fingerprint(&new)), format!("remove {}", fingerprint(&old))]
+        {
+            assert!(keys(&line).output().unwrap().status.success(), "{line}");
+        }
+        refusal(&mut keys("install old --encrypt-key-file old"));
+        assert_eq!(ring(&file), ring(&new));
+    }
 }
 
 #[test]

@@ -2,12 +2,15 @@
 
 use std::sync::Arc;
 
-use kv_config::keys::{KeyChange, KeyHolder, KeyManager, KeyStatus, KeyStore, RotationError};
+use kv_config::answers::KeysView;
+use kv_config::keys::{
+    KeyChange, KeyHolder, KeyManager, KeyStatus, KeyStore, RotationError, parse_install,
+};
 use rumormill::{EventKind, Keyring};
 use rumormill_coord::http::ExtraHttpOptions;
 use rumormill_coord::serve::Pool;
 use rumormill_host::http_error::HttpError;
-use rumormill_host::http_server::key_routes::{self, KeyRequest};
+use rumormill_host::http_server::key_routes::{self, KeyCredential, KeyRequest};
 use rumormill_tokio::Cluster;
 
 /// The gossip members of a server. Raft's connections and those between datacentres follow the keys of these members.
@@ -51,19 +54,10 @@ impl EncryptionKeys {
     /// Adds the routes of `kv-demo keys` to the server's HTTP API.
     pub(super) fn add_routes(&self, options: &mut ExtraHttpOptions) {
         let manager = Arc::clone(&self.manager);
-        let routes = key_routes::routes(move |request| {
+        let routes = key_routes::routes(move |request, credential| {
             let manager = Arc::clone(&manager);
             async move {
-                let view = match request {
-                    KeyRequest::List => manager.list().await,
-                    KeyRequest::Install(text) => manager.install(&text).await,
-                    KeyRequest::Use(key) => {
-                        manager.change(KeyChange::Use(key.fingerprint), key.is_forced).await
-                    }
-                    KeyRequest::Remove(key) => {
-                        manager.change(KeyChange::Remove(key.fingerprint), key.is_forced).await
-                    }
-                };
+                let view = handle_request(manager, request, credential).await;
                 view.map_err(|error| HttpError::with_code(error.status(), error.to_string()))
             }
         });
@@ -82,4 +76,21 @@ impl EncryptionKeys {
             }
         }
     }
+}
+
+async fn handle_request(
+    manager: Arc<KeyManager<GossipMembers>>,
+    request: KeyRequest,
+    credential: KeyCredential,
+) -> Result<KeysView, RotationError> {
+    let (change, is_forced) = match request {
+        KeyRequest::List => return manager.list().await,
+        KeyRequest::Install(text) => (parse_install(&text)?, false),
+        KeyRequest::Use(key) => (KeyChange::Use(key.fingerprint), key.is_forced),
+        KeyRequest::Remove(key) => (KeyChange::Remove(key.fingerprint), key.is_forced),
+    };
+    if let KeyCredential::Proof(proof) = credential {
+        manager.require_proof(&change, is_forced, &proof).await?;
+    }
+    manager.change(change, is_forced).await
 }

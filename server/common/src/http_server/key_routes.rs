@@ -2,15 +2,19 @@
 //!
 //! A node has the same routes in its own table, and shares the limit and the parser here.
 
+use core::convert::Infallible;
+
 use axum::Router;
 use axum::body::Bytes;
-use axum::extract::{DefaultBodyLimit, RawQuery, Request};
+use axum::extract::{DefaultBodyLimit, FromRequestParts, RawQuery, Request};
+use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use serde::Serialize;
 
+use crate::access::Caller;
 use crate::http_error::HttpError;
 use crate::query::QueryParams;
 
@@ -18,6 +22,37 @@ use crate::query::QueryParams;
 pub const BODY_LEN_MAX: usize = 4 << 10;
 /// Header that operators' requests need. A form or a script of another site cannot send it.
 const OPERATOR: &str = "kv-demo-operator";
+/// Header with the proof that a client without a token has one of the member's keys.
+const KEY_PROOF: &str = "kv-demo-key-proof";
+
+/// The credential with which a client requests a change of the keys.
+#[derive(Debug)]
+pub enum KeyCredential {
+    /// The client has sent a token that may operate the member.
+    Token,
+    /// The client has no token. The handler must verify this proof of a current key, which may be empty.
+    Proof(String),
+}
+
+impl KeyCredential {
+    /// Reads the credential of a request that was admitted as `caller`.
+    #[must_use]
+    pub fn of(head: &Parts, caller: Option<&Caller>) -> Self {
+        if caller.and_then(Caller::name).is_some() {
+            return Self::Token;
+        }
+        let proof = head.headers.get(KEY_PROOF).and_then(|proof| proof.to_str().ok());
+        Self::Proof(proof.unwrap_or_default().to_owned())
+    }
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for KeyCredential {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(head: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        Ok(Self::of(head, head.extensions.get()))
+    }
+}
 
 /// A request about the keys of this member.
 #[derive(Debug)]
@@ -56,27 +91,34 @@ impl KeySelection {
 }
 
 /// Returns the routes, which respond with the result of `handle` as JSON. They refuse web pages, but authenticate
-/// nobody: the caller must put its own access control in front of them.
+/// nobody: the caller must put its own access control in front of them, and add the [`Caller`] to each request.
 pub fn routes<S, T, F>(
-    handle: impl Fn(KeyRequest) -> F + Clone + Send + Sync + 'static,
+    handle: impl Fn(KeyRequest, KeyCredential) -> F + Clone + Send + Sync + 'static,
 ) -> Router<S>
 where
     S: Clone + Send + Sync + 'static,
     T: Serialize,
     F: Future<Output = Result<T, HttpError>> + Send,
 {
-    let respond = move |request: Result<KeyRequest, HttpError>| async move {
-        let json = serde_json::to_string(&handle(request?).await?)?;
+    let respond = move |request: Result<KeyRequest, HttpError>, credential: KeyCredential| async move {
+        let json = serde_json::to_string(&handle(request?, credential).await?)?;
         Ok::<_, HttpError>(([(header::CONTENT_TYPE, "application/json")], json).into_response())
     };
     let with_selection = |request: fn(KeySelection) -> KeyRequest| {
         let respond = respond.clone();
-        post(move |RawQuery(query)| respond(KeySelection::parse(query.as_deref()).map(request)))
+        post(move |credential: KeyCredential, RawQuery(query)| {
+            respond(KeySelection::parse(query.as_deref()).map(request), credential)
+        })
     };
     let (list, install) = (respond.clone(), respond.clone());
-    let install = post(move |body: Bytes| install(Ok(KeyRequest::Install(body))));
+    let install = post(move |credential: KeyCredential, body: Bytes| {
+        install(Ok(KeyRequest::Install(body)), credential)
+    });
     Router::new()
-        .route("/keys", get(move || list(Ok(KeyRequest::List))))
+        .route(
+            "/keys",
+            get(move |credential: KeyCredential| list(Ok(KeyRequest::List), credential)),
+        )
         .route("/keys/install", install.layer(DefaultBodyLimit::max(BODY_LEN_MAX)))
         .route("/keys/use", with_selection(KeyRequest::Use))
         .route("/keys/remove", with_selection(KeyRequest::Remove))

@@ -64,6 +64,10 @@ pub struct KeysView {
     pub changed: Option<String>,
     /// Fingerprints of all keys, the primary key's first.
     pub keys: Vec<String>,
+    /// Paths of the files on the member's machine that may have its keys. A client that can read one of them can prove
+    /// that it has a current key. Only `GET /keys` lists them, and release 0.1.9 does not.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub files: Vec<String>,
 }
 
 /// Response body of `/rtt`.

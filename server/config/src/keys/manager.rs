@@ -58,6 +58,12 @@ pub enum RotationError {
     /// The member has no key file.
     #[error("this member encrypts nothing and has no keys: start it with --encrypt-key-file")]
     NoKeyFile,
+    /// The client has no token, and has not proven that it has a current key.
+    #[error(
+        "changing the keys needs a token, or proof of one of this member's keys: run `kv-demo keys` of the member's \
+         release as a user who may read the member's key file, or add --encrypt-key-file FILE with a current key"
+    )]
+    Unproven,
     /// The text of a new key is invalid.
     #[error(transparent)]
     Text(#[from] KeyTextError),
@@ -96,6 +102,7 @@ impl RotationError {
             Self::Text(_)
             | Self::SeveralKeys
             | Self::Change(KeyChangeError::NoFingerprint { .. }) => 400,
+            Self::Unproven => 403,
             Self::Change(KeyChangeError::Unknown { .. }) => 404,
             Self::NoKeyFile | Self::Change(_) | Self::FixedMembers(_) => 409,
             Self::File(_) => 500,
@@ -116,6 +123,8 @@ pub struct KeyManager<M> {
     member: M,
     /// `None` if the member has no key file. The lock is held for a whole change.
     store: Option<Arc<Mutex<KeyStore>>>,
+    /// Copy of the store's paths, so that a listing need not wait for a change on a slow disk.
+    files: Vec<String>,
 }
 
 #[expect(
@@ -125,22 +134,28 @@ pub struct KeyManager<M> {
 impl<M: KeyHolder> KeyManager<M> {
     /// Creates the manager of a member. Without a store it refuses all requests, because a restart would lose a change.
     pub fn new(member: M, store: Option<KeyStore>) -> Arc<Self> {
-        Arc::new(Self { member, store: store.map(Mutex::new).map(Arc::new) })
+        let files = store.as_ref().map(KeyStore::paths).unwrap_or_default();
+        Arc::new(Self { member, store: store.map(Mutex::new).map(Arc::new), files })
     }
 
     /// Lists the fingerprints of the member's keys.
     pub async fn list(&self) -> Result<KeysView, RotationError> {
         self.store.as_ref().ok_or(RotationError::NoKeyFile)?;
-        Ok(keys_view(&self.member.read_keys().await?.ring, None))
+        let view = keys_view(&self.member.read_keys().await?.ring, None);
+        Ok(KeysView { files: self.files.clone(), ..view })
     }
 
-    /// Installs the single key that `text` has in base64.
-    pub async fn install(self: Arc<Self>, text: &[u8]) -> Result<KeysView, RotationError> {
-        let text = core::str::from_utf8(text).map_err(|_| KeyTextError::NotBase64)?;
-        let given = parse(text).map_err(|(_, error)| error)?;
-        let key = given.primary().filter(|_| given.keys().count() == 1);
-        let key = key.cloned().ok_or(RotationError::SeveralKeys)?;
-        self.change(KeyChange::Install(key), false).await
+    /// Checks the [proof](KeyChange::prove) for a change. Call this before [`change`](Self::change) for every client
+    /// that has no token.
+    pub async fn require_proof(
+        &self,
+        change: &KeyChange,
+        is_forced: bool,
+        proof: &str,
+    ) -> Result<(), RotationError> {
+        self.store.as_ref().ok_or(RotationError::NoKeyFile)?;
+        let ring = self.member.read_keys().await?.ring;
+        change.is_proven(is_forced, proof, &ring).then_some(()).ok_or(RotationError::Unproven)
     }
 
     /// Applies a change. Unless `is_forced`, a change that could cut off another member is refused.
@@ -206,7 +221,19 @@ impl<M: KeyHolder> KeyManager<M> {
     }
 }
 
+/// Parses the request to install the single key that `text` has in base64.
+///
+/// # Errors
+///
+/// If the text is not exactly one key.
+pub fn parse_install(text: &[u8]) -> Result<KeyChange, RotationError> {
+    let text = core::str::from_utf8(text).map_err(|_| KeyTextError::NotBase64)?;
+    let given = parse(text).map_err(|(_, error)| error)?;
+    let key = given.primary().filter(|_| given.keys().count() == 1);
+    key.cloned().map(KeyChange::Install).ok_or(RotationError::SeveralKeys)
+}
+
 fn keys_view(ring: &Keyring, changed: Option<Fingerprint>) -> KeysView {
     let keys = ring.keys().map(|key| Fingerprint::of(key).to_string()).collect();
-    KeysView { changed: changed.map(|key| key.to_string()), keys }
+    KeysView { changed: changed.map(|key| key.to_string()), keys, files: Vec::new() }
 }

@@ -6,6 +6,7 @@
 
 mod file;
 mod manager;
+mod proof;
 mod store;
 
 use core::fmt;
@@ -21,7 +22,7 @@ use zeroize::Zeroizing;
 pub use file::{KeyFile, KeyFileError};
 // For nodes and the servers of cells, not for other programs.
 #[doc(hidden)]
-pub use manager::{KeyHolder, KeyManager, KeyStatus, RotationError};
+pub use manager::{KeyHolder, KeyManager, KeyStatus, RotationError, parse_install};
 #[doc(hidden)]
 pub use store::KeyStore;
 

@@ -76,6 +76,14 @@ impl KeyStore {
         Ok((store, saved))
     }
 
+    /// Returns the absolute paths of the files that may have the member's current keys.
+    pub(super) fn paths(&self) -> Vec<String> {
+        let paths = [Some(self.key_file.path()), self.saved_path.as_deref()].into_iter().flatten();
+        paths
+            .filter_map(|path| std::path::absolute(path).ok()?.into_os_string().into_string().ok())
+            .collect()
+    }
+
     /// Stores `after` for the next start, in place of the member's present keys `before`.
     ///
     /// # Errors

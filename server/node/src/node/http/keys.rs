@@ -5,58 +5,93 @@ use std::sync::LazyLock;
 
 use axum::Json;
 use axum::body::Bytes;
-use axum::extract::{DefaultBodyLimit, FromRequest as _, RawQuery, Request, State};
+use axum::extract::{
+    DefaultBodyLimit, FromRequest as _, FromRequestParts, RawQuery, Request, State,
+};
+use axum::http::request::Parts;
 use kv_config::answers::KeysView;
-use kv_config::keys::{KeyChange, RotationError};
+use kv_config::keys::{KeyChange, RotationError, parse_install};
 use rumormill::AskId;
 use rumormill_host::http_error::HttpError;
-use rumormill_host::http_server::key_routes::{BODY_LEN_MAX, KeySelection};
+use rumormill_host::http_server::key_routes::{BODY_LEN_MAX, KeyCredential, KeySelection};
 use tokio::runtime;
 
 use super::operate::Operator;
 use super::state::HttpState;
 use crate::node::command::Command;
+use crate::permit::Permit;
 
 type KeysResponse = Result<Json<KeysView>, HttpError>;
 
+/// Extractor for an [`Operator`] who requests a change of the keys. Being local does not suffice for that change.
+pub(super) struct KeyOperator {
+    permit: Permit,
+    credential: KeyCredential,
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for KeyOperator {
+    type Rejection = HttpError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, HttpError> {
+        let Operator(permit) = Operator::from_request_parts(parts, state).await?;
+        let credential = KeyCredential::of(parts, Some(&permit.caller));
+        if matches!(credential, KeyCredential::Token) {
+            permit.record_change(None);
+        }
+        Ok(Self { permit, credential })
+    }
+}
+
+impl KeyOperator {
+    async fn change(self, state: HttpState, change: KeyChange, is_forced: bool) -> KeysResponse {
+        if let KeyCredential::Proof(proof) = &self.credential {
+            let proven = state.keys.require_proof(&change, is_forced, proof).await;
+            if matches!(proven, Err(RotationError::Unproven)) {
+                self.permit.record_refusal(None);
+            }
+            proven.map_err(|error| to_http(&error))?;
+            self.permit.record_change(None);
+        }
+        state.keys.change(change, is_forced).await.map(Json).map_err(|error| to_http(&error))
+    }
+}
+
 pub(super) async fn list(State(state): State<HttpState>, _: Operator) -> KeysResponse {
-    respond(state.keys.list().await)
+    state.keys.list().await.map(Json).map_err(|error| to_http(&error))
 }
 
 pub(super) async fn install(
     State(state): State<HttpState>,
-    Operator(permit): Operator,
+    operator: KeyOperator,
     mut request: Request,
 ) -> KeysResponse {
-    permit.record_change(None);
     DefaultBodyLimit::max(BODY_LEN_MAX).apply(&mut request);
     let text = Bytes::from_request(request, &()).await;
     let text = text.map_err(|error| HttpError::new(error.status(), error.body_text()))?;
-    respond(state.keys.install(&text).await)
+    let change = parse_install(&text).map_err(|error| to_http(&error))?;
+    operator.change(state, change, false).await
 }
 
 pub(super) async fn make_primary(
     State(state): State<HttpState>,
-    Operator(permit): Operator,
+    operator: KeyOperator,
     RawQuery(query): RawQuery,
 ) -> KeysResponse {
-    permit.record_change(None);
     let key = KeySelection::parse(query.as_deref())?;
-    respond(state.keys.change(KeyChange::Use(key.fingerprint), key.is_forced).await)
+    operator.change(state, KeyChange::Use(key.fingerprint), key.is_forced).await
 }
 
 pub(super) async fn remove(
     State(state): State<HttpState>,
-    Operator(permit): Operator,
+    operator: KeyOperator,
     RawQuery(query): RawQuery,
 ) -> KeysResponse {
-    permit.record_change(None);
     let key = KeySelection::parse(query.as_deref())?;
-    respond(state.keys.change(KeyChange::Remove(key.fingerprint), key.is_forced).await)
+    operator.change(state, KeyChange::Remove(key.fingerprint), key.is_forced).await
 }
 
-fn respond(result: Result<KeysView, RotationError>) -> KeysResponse {
-    result.map(Json).map_err(|error| HttpError::with_code(error.status(), error.to_string()))
+fn to_http(error: &RotationError) -> HttpError {
+    HttpError::with_code(error.status(), error.to_string())
 }
 
 /// Runtime for the changes that Serf agents request, since a node may run without its HTTP thread.
