@@ -107,3 +107,24 @@ fn an_id_does_not_lead_to_the_service_of_another_team() {
     assert_eq!(ask("capitals", REGISTER, r#"{"Name": "c-Api"}"#).0, 200);
     assert_eq!(ask("capitals", "GET /v1/health/service/C-API", "").0, 200);
 }
+
+#[test]
+fn a_check_runs_only_while_one_token_of_its_name_could_register_it() {
+    let dir = Dir::new("access-revoked-check");
+    let files = AccessFiles::new(&dir);
+    let node = Node::start(&dir, "n1", &files.flags());
+    let check = json!({"TCP": node.http.to_string(), "Interval": "100ms"});
+    let service = json!({"Name": "A-web", "Check": check}).to_string();
+    assert_eq!(request(node.http, Some("writer"), REGISTER, &service).0, 200);
+    let wait_for_output = |words: &str| {
+        wait_for(words, || {
+            let checks = request(node.http, Some("admin"), "GET /v1/agent/checks", "").1;
+            checks.contains(words).then_some(())
+        });
+    };
+    wait_for_output("accepts connections");
+    files.write(&[TOKENS[5], ("writer", "write_services = ['b-']")]);
+    wait_for_output("the check has stopped");
+    files.write(&TOKENS);
+    wait_for_output("accepts connections");
+}

@@ -95,11 +95,11 @@ impl Access {
         Caller::anonymous(addr, self.audit.clone())
     }
 
-    /// Returns whether a token with this name still has a permission. This is for work that outlasts its request, and
-    /// that must go on when a team replaces its token by another one with the same name.
+    /// Returns whether one token with this name still has all of these permissions. This is for work that outlasts its
+    /// request, and that must go on when a team replaces its token by another one with the same name.
     #[must_use]
-    pub fn name_has(&self, name: &str, need: Need<'_>) -> bool {
-        self.file.as_ref().is_none_or(|file| file.tokens().name_has(name, need))
+    pub fn name_has(&self, name: &str, needs: &[Need<'_>]) -> bool {
+        self.file.as_ref().is_none_or(|file| file.tokens().name_has(name, needs))
     }
 
     /// Writes to the audit log that a client without a valid secret was refused.

@@ -70,10 +70,12 @@ impl Tokens {
         self.by_hash.read().unwrap_or_else(PoisonError::into_inner).get(hash).cloned()
     }
 
-    /// Returns whether a token with this name has a permission.
-    pub(super) fn name_has(&self, name: &str, need: Need<'_>) -> bool {
+    /// Returns whether a token with this name has all of these permissions.
+    pub(super) fn name_has(&self, name: &str, needs: &[Need<'_>]) -> bool {
         let by_hash = self.by_hash.read().unwrap_or_else(PoisonError::into_inner);
-        by_hash.values().any(|token| token.name == name && token.rules().allow(need))
+        by_hash
+            .values()
+            .any(|token| token.name == name && needs.iter().all(|need| token.rules().allow(*need)))
     }
 
     /// Puts `entries` in force in one step, so that a token that stays valid is never missing. Returns the number of

@@ -16,9 +16,9 @@ use tokio::runtime;
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 
-use rumormill_host::access::{Access, Denied, Need};
+use rumormill_host::access::{Access, Denied};
 
-use self::permission::authorize_probe;
+use self::permission::{authorize_probe, may_probe};
 use super::InitialServices;
 use super::announce::{Announcer, check_limits};
 use super::check_definition::CheckDefinition;
@@ -426,7 +426,7 @@ impl Agent {
                 let check = start.definition.id.clone();
                 // An unchanged check keeps running, so that no timer is reset.
                 let old = old_tasks.remove(&check).filter(|old| old.definition == start.definition);
-                (check, old.unwrap_or_else(|| self.start_check(&runtime, id, start)))
+                (check, old.unwrap_or_else(|| self.start_check(&runtime, id, &service.name, start)))
             });
             let check_tasks: BTreeMap<_, _> = tasks.collect();
             registration
@@ -447,7 +447,13 @@ impl Agent {
         Ok(saved)
     }
 
-    fn start_check(&self, runtime: &runtime::Handle, id: &str, start: CheckStart) -> CheckTask {
+    fn start_check(
+        &self,
+        runtime: &runtime::Handle,
+        id: &str,
+        name: &str,
+        start: CheckStart,
+    ) -> CheckTask {
         let check = start.definition.id.clone();
         if start.definition.removes_too_soon() {
             tracing::warn!(
@@ -457,9 +463,10 @@ impl Agent {
             );
         }
         let token = start.definition.token.clone();
+        let service_name = (id != NODE_CHECKS_ID).then(|| name.to_owned());
         start.spawn(
             runtime,
-            CheckOwner { agent: self.clone(), service: id.to_owned(), check, token },
+            CheckOwner { agent: self.clone(), service: id.to_owned(), service_name, check, token },
         )
     }
 
@@ -579,6 +586,8 @@ fn build_service(
 struct CheckOwner {
     agent: Agent,
     service: String,
+    /// Name of the service, to which access rules apply. `None` for the node's own checks.
+    service_name: Option<String>,
     check: String,
     /// Name of the token on whose behalf the check runs.
     token: Option<String>,
@@ -587,7 +596,9 @@ struct CheckOwner {
 impl CheckListener for CheckOwner {
     fn is_permitted(&self) -> bool {
         let access = &self.agent.0.access;
-        self.token.as_ref().is_none_or(|name| access.name_has(name, Need::NetworkChecks))
+        self.token
+            .as_ref()
+            .is_none_or(|token| may_probe(access, token, self.service_name.as_deref()))
     }
 
     async fn on_result(&self, health: Health, output: &str) {

@@ -6,7 +6,7 @@
 //! change, so the id cannot pass to another team in between.
 
 use kv_catalog::record::NODE_CHECKS_ID;
-use rumormill_host::access::{Denied, Need, Scope};
+use rumormill_host::access::{Access, Denied, Need, Scope};
 
 use super::Registry;
 use crate::permit::{ALL_SERVICES, Permit, fold_service_name};
@@ -88,6 +88,16 @@ pub(super) fn authorize_probe(permit: &Permit, check: &mut CheckDefinition) -> R
         check.token = permit.caller.name().map(str::to_owned);
     }
     Ok(())
+}
+
+/// Returns whether a token with this name could register a check that opens connections, for the service that has
+/// `service_name`. `None` stands for the node's own checks.
+pub(super) fn may_probe(access: &Access, token: &str, service_name: Option<&str>) -> bool {
+    let has = |need: Need<'_>| access.name_has(token, &[Need::NetworkChecks, need]);
+    match service_name {
+        Some(name) => has(Need::Write(Scope::Services, &fold_service_name(name))),
+        None => ALL_SERVICES.iter().any(|need| has(*need)),
+    }
 }
 
 fn require_name(permit: &Permit, name: &str) -> Result<(), Denied> {
