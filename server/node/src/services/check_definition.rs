@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use kv_catalog::service::OUTPUT_LEN_MAX;
 use kv_catalog::{Check, Health};
+use kv_config::answers::OPERATOR;
 use kv_config::names;
 use rumormill_host::duration;
 use rumormill_host::guard::TEAM_CHECK;
@@ -204,17 +205,22 @@ impl CheckDefinition {
             .map_err(|_| format!("`{method}` is no method of HTTP"))?;
         let mut headers = HeaderMap::new();
         for (name, values) in &self.header {
-            let wrong = || format!("`{name}` can be no header with these values");
+            // Whoever writes a whole line as the name has put the value there, which may be a secret.
+            let shown = name.split([':', '=', ' ']).next().unwrap_or_default();
+            let wrong = || format!("`{shown}` can be no header with these values");
             let name: HeaderName = name.parse().map_err(|_| wrong())?;
             for value in values {
                 headers.append(&name, HeaderValue::from_str(value).map_err(|_| wrong())?);
             }
         }
+        // The body alone determines its length, as in Go. Otherwise the body could pose as a second request.
+        headers.remove(header::CONTENT_LENGTH);
+        headers.remove(header::TRANSFER_ENCODING);
+        // A check comes from the node's machine, but a remote client may have registered it, and must not operate the node.
+        headers.remove(OPERATOR);
         if self.token.is_some() {
-            // With these headers, the body could pose as a second request, which would lack the mark.
-            for name in [header::CONNECTION, header::CONTENT_LENGTH, header::TRANSFER_ENCODING] {
-                headers.remove(name);
-            }
+            // No second request, which would lack the mark, may follow on the connection.
+            headers.remove(header::CONNECTION);
             headers.insert(TEAM_CHECK, HeaderValue::from_static("1"));
         }
         let (url, body, tls) = (Url::parse(&self.http)?, self.body.clone(), self.tls());

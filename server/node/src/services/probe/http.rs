@@ -1,5 +1,7 @@
 //! HTTP checks, with the requests that Consul sends.
 
+mod secrets;
+
 use std::time::Duration;
 
 use axum::body::Body;
@@ -22,6 +24,8 @@ const USER_AGENT: HeaderValue = HeaderValue::from_static("Consul Health Check");
 const ACCEPT: HeaderValue = HeaderValue::from_static("text/plain, text/*, */*");
 /// Maximum number of requests of one check, as in Go.
 const REQUESTS_MAX: usize = 10;
+/// Maximum number of headers in a response. The HTTP library's default of 100 is too few for pages with many cookies.
+const HEADERS_MAX: usize = 1_000;
 /// Maximum time to wait for the beginning of a body. The status alone decides, and a stream of events has no end.
 const BODY_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -70,10 +74,8 @@ impl HttpProbe {
             StatusCode::TOO_MANY_REQUESTS => Health::Warning,
             _ => Health::Critical,
         };
-        (
-            health,
-            format!("{} {}: {status} {}", self.method, self.url, String::from_utf8_lossy(&text)),
-        )
+        let body = self.hide_secrets(&String::from_utf8_lossy(&text));
+        (health, format!("{} {}: {status} {body}", self.method, self.url))
     }
 
     /// Changes the request as a response demands. Returns `false` if there is no redirect to follow.
@@ -97,6 +99,7 @@ impl HttpProbe {
         }
         if status < 307 && self.method != Method::HEAD {
             (self.method, self.body) = (Method::GET, String::new());
+            self.headers.remove(header::CONTENT_TYPE);
         }
         self.url = url;
         Ok(true)
@@ -108,7 +111,11 @@ impl HttpProbe {
         *request.method_mut() = method.clone();
         *request.uri_mut() = url.target().parse().map_err(|_| "the address has no path")?;
         *request.headers_mut() = headers.clone();
+        // The HTTP library gives the length only of a body that is not empty. A method that expects a body needs the
+        // length in any case (RFC 9110, section 8.6).
+        let expects_body = matches!(*method, Method::POST | Method::PUT | Method::PATCH);
         for (name, value) in [
+            (header::CONTENT_LENGTH, expects_body.then(|| body.len().into())),
             (header::HOST, url.authority().parse().ok()),
             (header::AUTHORIZATION, url.credentials.clone()),
             (header::USER_AGENT, Some(USER_AGENT)),
@@ -138,8 +145,12 @@ async fn exchange(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     request: Request<Body>,
 ) -> hyper::Result<Response<Incoming>> {
+    let mut builder = Builder::new();
     // Go writes `User-Agent`, and simple servers compare the case.
-    let mut sender =
-        connector::start_client(Builder::new().title_case_headers(true), stream).await?;
+    builder.title_case_headers(true).max_headers(HEADERS_MAX);
+    // A client must accept folded headers (RFC 9112, section 5.2). Go also tolerates a blank before the colon.
+    builder.allow_obsolete_multiline_headers_in_responses(true);
+    builder.allow_spaces_after_header_name_in_responses(true);
+    let mut sender = connector::start_client(&builder, stream).await?;
     sender.send_request(request).await
 }

@@ -43,7 +43,7 @@ async fn requests_have_consuls_headers_and_outputs_no_password() {
         probe(json!({"http": format!("http://ada:s3cret@{addr}?a")})).run().await;
     assert_eq!(
         (health, &*output),
-        (Health::Warning, &*format!("GET http://{addr}/?a: 429 Too Many Requests "))
+        (Health::Warning, &*format!("GET http://{addr}/: 429 Too Many Requests "))
     );
     let head = heads.recv().unwrap();
     for line in [
@@ -79,6 +79,37 @@ async fn redirects_are_followed_and_secrets_stay_at_their_host() {
     assert_eq!((health, output.contains("10 redirects")), (Health::Critical, true), "{output}");
     let (health, output) = probe(json!({"http": url, "disable_redirects": true})).run().await;
     assert_eq!((health, output.contains(": 301")), (Health::Critical, true), "{output}");
+}
+
+#[tokio::test]
+async fn no_output_has_the_secrets_that_a_server_repeats() {
+    let page = "no page /a?key=s3c&amp;k=s3cret%2B1, key s3cret+1, token s3cret-2, password s3cret-3, json";
+    let echo = format!("HTTP/1.1 404 Not Found\r\nContent-Length: {}\r\n\r\n{page}", page.len());
+    let broken = ["ftp://host/?key=s3c", "/b?key=s3c"].map(|location| response(302, location));
+    let (addr, _heads) = serve([&[echo][..], &broken, &["no HTTP\r\n".to_owned()]].concat());
+    let url = format!("http://ada:s3cret-3@{addr}/a?key=s3c&k=s3cret%2B1&format=json");
+    let probe = probe(json!({"http": url, "header": {"X-Token": "Bearer s3cret-2"}}));
+    for expected in
+        ["no page /a?…&amp;…, key …, token …, password …, json", "redirects, but", "/b: "]
+    {
+        let (_, output) = probe.run().await;
+        assert!(output.contains(expected) && !output.contains("s3c"), "{output}");
+    }
+}
+
+#[tokio::test]
+async fn strict_servers_get_a_length_and_may_send_unusual_headers() {
+    let cookies = "Set-Cookie: a=b\r\n".repeat(200);
+    let unusual =
+        format!("HTTP/1.1 200 OK\r\nA: b\r\n c\r\nD : e\r\n{cookies}Content-Length: 0\r\n\r\n");
+    let (addr, heads) = serve(vec![response(303, "/"), unusual]);
+    let header = json!({"Content-Length": "7", "kv-demo-operator": "1"});
+    let check = json!({"http": format!("http://{addr}/"), "method": "POST", "header": header});
+    let (health, output) = probe(check).run().await;
+    assert_eq!(health, Health::Passing, "{output}");
+    let (post, get) = (heads.recv().unwrap(), heads.recv().unwrap());
+    assert!(post.contains("Content-Length: 0\r\n") && !post.contains("Operator"), "{post}");
+    assert!(!get.contains("Content-Length"), "{get}");
 }
 
 #[tokio::test]

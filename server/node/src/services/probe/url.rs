@@ -1,11 +1,15 @@
-//! URLs of HTTP checks. A password in a URL is split off at once, so that no output or error can contain it.
+//! URLs of HTTP checks. Every node shows the output of a check, so no output or error may contain a URL's password, or its
+//! query, in which many services expect an API key.
 
 use core::fmt;
 
 use axum::http::{HeaderValue, Uri};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use percent_encoding::percent_decode_str;
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
+
+/// Characters that servers write into `Location` although a URL cannot have them. They are escaped, as is all non-ASCII.
+const UNSAFE: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
 
 /// An `http` or `https` URL.
 #[derive(Clone, Debug)]
@@ -18,8 +22,7 @@ pub(in crate::services) struct Url {
 
 impl Url {
     pub(in crate::services) fn parse(text: &str) -> Result<Self, String> {
-        // In a wrong URL, anything before an `@` may be part of a password.
-        let shown = text.rsplit_once('@').map_or(text.to_owned(), |(_, rest)| format!("…@{rest}"));
+        let shown = Self::without_secrets(text);
         let wrong =
             || format!("`{shown}` is no address: write `http` as http://127.0.0.1:8080/health");
         let Some((scheme, rest)) = text.split_once("://") else {
@@ -35,6 +38,20 @@ impl Url {
             return Err(wrong());
         }
         Ok(Self { uri, credentials: user.and_then(basic_credentials) })
+    }
+
+    /// Returns the part of an invalid URL that an error may quote.
+    pub(super) fn without_secrets(text: &str) -> String {
+        let (start, query) = text.split_at(text.find(['?', '#']).unwrap_or(text.len()));
+        // Anything before an `@` may be part of a password, even a `?`.
+        if query.contains('@') {
+            return "…".to_owned();
+        }
+        start.rsplit_once('@').map_or(start.to_owned(), |(_, rest)| format!("…@{rest}"))
+    }
+
+    pub(super) fn query(&self) -> &str {
+        self.uri.query().unwrap_or_default()
     }
 
     pub(super) fn is_https(&self) -> bool {
@@ -64,6 +81,7 @@ impl Url {
     /// Resolves the `Location` of a redirect (RFC 3986, section 5.2).
     pub(super) fn join(&self, location: &str) -> Result<Self, String> {
         let scheme = self.uri.scheme_str().unwrap_or_default();
+        let location = &*utf8_percent_encode(location, UNSAFE).to_string();
         let (path, rest) = location.split_at(location.find(['?', '#']).unwrap_or(location.len()));
         if path.starts_with("//") {
             return Self::parse(&format!("{scheme}:{location}"));
@@ -72,7 +90,8 @@ impl Url {
             return Self::parse(location);
         }
         let path = match path {
-            "" => self.uri.path().to_owned(),
+            "" if rest.starts_with('?') => self.uri.path().to_owned(),
+            "" => self.target(),
             _ if path.starts_with('/') => without_dots(path),
             _ => without_dots(&format!(
                 "{}/{path}",
@@ -84,9 +103,11 @@ impl Url {
     }
 }
 
+/// Writes the URL without its query.
 impl fmt::Display for Url {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.uri.fmt(f)
+        let scheme = self.uri.scheme_str().unwrap_or_default();
+        write!(f, "{scheme}://{}{}", self.authority(), self.uri.path())
     }
 }
 
@@ -122,7 +143,7 @@ mod tests {
     #[test]
     fn a_password_becomes_a_header_and_is_never_shown() {
         let url = Url::parse("https://ada:p%40ss@word@[::1]/health?a=b@c").unwrap();
-        assert_eq!(url.to_string(), "https://[::1]/health?a=b@c");
+        assert_eq!(url.to_string(), "https://[::1]/health");
         assert_eq!((url.host(), url.port(), &*url.target()), ("::1", 443, "/health?a=b@c"));
         assert_eq!(url.credentials.unwrap(), format!("Basic {}", STANDARD.encode("ada:p@ss@word")));
         for wrong in [
@@ -130,6 +151,9 @@ mod tests {
             "ftp://ada:s3cret@host/",
             "http://ada:s3cret/x@host/",
             "http://ada:s3cret@/",
+            "http://ada:s3cret?x@host/",
+            "host/?key=s3cret",
+            "ftp://host/?to=a@b&key=s3cret",
         ] {
             let why = Url::parse(wrong).unwrap_err();
             assert!(!why.contains("s3cret"), "{why}");
@@ -147,8 +171,10 @@ mod tests {
             ("../../f", "http://a:1/f"),
             (".", "http://a:1/b/"),
             ("?e#top", "http://a:1/b/c?e"),
+            ("#top", "http://a:1/b/c?d"),
+            ("/f g?h=ü", "http://a:1/f%20g?h=%C3%BC"),
         ] {
-            assert_eq!(url.join(location).unwrap().to_string(), expected);
+            assert_eq!(url.join(location).unwrap().uri.to_string(), expected);
         }
         assert!(url.join("file:///etc/passwd").is_err());
     }
