@@ -4,7 +4,9 @@
 use std::net::IpAddr;
 
 use simple_dns::rdata::RData;
-use simple_dns::{CLASS, Name, Packet, PacketFlag, QCLASS, QTYPE, Question, TYPE};
+use simple_dns::{
+    CLASS, Name, Packet, PacketFlag, QCLASS, QTYPE, Question, RCODE, TYPE, header_buffer,
+};
 
 use super::Zone;
 use super::queried_name::QueriedName;
@@ -35,10 +37,22 @@ impl ForeignAlias {
         query.build_bytes_vec().expect("a vector takes all bytes")
     }
 
-    /// Addresses in the response to the query, behind whatever further aliases.
-    pub(super) fn addresses(&self, response: &[u8]) -> Vec<DnsRecord> {
-        let answers = Packet::parse(response).map(|packet| packet.answers).unwrap_or_default();
-        let asked = answers.iter().filter(|answer| answer.match_qtype(self.record_type));
+    /// Returns whether a response to the query is truncated, so that the query must be repeated over TCP.
+    #[must_use]
+    pub fn is_truncated(response: &[u8]) -> bool {
+        header_buffer::has_flags(response, PacketFlag::TRUNCATION).unwrap_or_default()
+    }
+
+    /// Appends the addresses in the response to the query, behind whatever further aliases. Returns `None` if the other
+    /// server has failed, because the aliases alone would tell the client that the host has no address.
+    pub(super) fn complete(mut self, response: &[u8]) -> Option<LookupResult> {
+        let packet = Packet::parse(response).ok().filter(|_| !Self::is_truncated(response))?;
+        match packet.rcode() {
+            RCODE::NoError => {}
+            RCODE::NameError => return Some(LookupResult::DanglingAlias(self.records)),
+            _ => return None,
+        }
+        let asked = packet.answers.iter().filter(|answer| answer.match_qtype(self.record_type));
         let addresses = asked.filter_map(|answer| {
             let addr = match &answer.rdata {
                 RData::A(a) => IpAddr::V4(a.address.into()),
@@ -47,7 +61,8 @@ impl ForeignAlias {
             };
             Some(DnsRecord::ForeignAddr { addr, ttl: answer.ttl })
         });
-        addresses.collect()
+        self.records.extend(addresses);
+        Some(LookupResult::Records(self.records))
     }
 }
 
@@ -56,7 +71,7 @@ impl Zone<'_> {
     /// alias leads to another domain.
     pub(super) fn follow_aliases(
         &self,
-        records: &mut Vec<DnsRecord>,
+        found: &mut LookupResult,
         record_type: QTYPE,
         limit: usize,
         seed: u64,
@@ -64,12 +79,17 @@ impl Zone<'_> {
         if !matches!(record_type, QTYPE::TYPE(TYPE::A | TYPE::AAAA)) {
             return None;
         }
+        let LookupResult::Records(records) = found else { return None };
         while records.len() <= ALIASES_MAX {
             let Some(DnsRecord::Alias(name)) = records.last() else { break };
             let subject = QueriedName::parse(&name.to_lowercase(), &self.settings.domain);
             match self.find(&subject, record_type, limit, seed) {
                 None => return Some(name.clone()),
                 Some(LookupResult::Records(more)) if !more.is_empty() => records.extend(more),
+                Some(LookupResult::Nothing) => {
+                    *found = LookupResult::DanglingAlias(core::mem::take(records));
+                    break;
+                }
                 Some(_) => break,
             }
         }

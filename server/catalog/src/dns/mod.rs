@@ -30,7 +30,7 @@ pub use zone::{Distances, Zone};
 
 use queried_name::QueriedName;
 use query::{ParsableQuery, Query};
-use records::{DnsRecord, LookupResult};
+use records::LookupResult;
 use response::ResponseEncoder;
 
 /// Transport of a query. Limits the size of the response.
@@ -71,9 +71,9 @@ impl Zone<'_> {
         let Some(mut found) = self.find(&subject, record_type, limit, seed) else {
             return Answer::OtherDomain;
         };
-        if let LookupResult::Records(records) = &mut found
-            && let Some(name) = self.follow_aliases(records, record_type, limit, seed)
+        if let Some(name) = self.follow_aliases(&mut found, record_type, limit, seed)
             && self.settings.forwards
+            && let LookupResult::Records(records) = &mut found
         {
             let records = core::mem::take(records);
             return Answer::ForeignAlias(ForeignAlias { records, name, record_type });
@@ -82,7 +82,7 @@ impl Zone<'_> {
     }
 
     /// Answers a query whose outcome was a [`ForeignAlias`]. `response` is that of another server to
-    /// [`ForeignAlias::query`]; without one the client gets the alias alone.
+    /// [`ForeignAlias::query`]; without one the client gets SERVFAIL, and tries again.
     #[must_use]
     pub fn answer_alias(
         &self,
@@ -94,9 +94,10 @@ impl Zone<'_> {
         let Ok(question) = Query::decode(message) else {
             return refuse(message, RCODE::FormatError);
         };
-        let addresses = response.map(|it| alias.addresses(it)).unwrap_or_default();
-        let records: Vec<DnsRecord> = alias.records.into_iter().chain(addresses).collect();
-        ResponseEncoder::new(&question, transport).write(LookupResult::Records(records), self)
+        match response.and_then(|response| alias.complete(response)) {
+            Some(found) => ResponseEncoder::new(&question, transport).write(found, self),
+            None => refuse(message, RCODE::ServerFailure),
+        }
     }
 }
 

@@ -55,23 +55,17 @@ impl QueriedName {
         let Some(inner) = inner.strip_suffix('.') else { return Self::OtherDomain };
         let words: Vec<&str> = inner.split('.').collect();
         if let Some(at) = words.iter().rposition(|word| KINDS.contains(word)) {
-            return match datacenter(&words[at + 1..]) {
-                Some(datacenter) => Self::parse_kind(words[at], &words[..at], datacenter),
-                None => Self::Unknown,
-            };
+            return Self::parse_kind(words[at], &words[..at], datacenter(&words[at + 1..]));
         }
         // RFC 2782 names such as `_web._tcp` need no label `service`.
         if let Some(at) = words.iter().rposition(|word| word.starts_with('_')) {
-            return match datacenter(&words[at + 1..]) {
-                Some(datacenter) => Self::parse_kind("service", &words[..=at], datacenter),
-                None => Self::Unknown,
-            };
+            return Self::parse_kind("service", &words[..=at], datacenter(&words[at + 1..]));
         }
         match &words[..] {
             ["leader"] => Self::Leader,
             ["ns"] => Self::NameServer,
             ["dc"] => Self::Intermediate,
-            words => datacenter(words).map_or(Self::Unknown, Self::Datacenter),
+            words => Self::Datacenter(datacenter(words)),
         }
     }
 
@@ -88,13 +82,19 @@ impl QueriedName {
     }
 }
 
-/// Parses the labels after a kind as a datacentre, `dc1` or `dc1.dc`. Without labels the name is empty.
-fn datacenter(words: &[&str]) -> Option<String> {
+/// Parses the labels after a kind as a datacentre, such as `dc1`, `dc1.dc` or `us.east`. Without labels the name is empty.
+fn datacenter(words: &[&str]) -> String {
     match words {
-        [] => Some(String::new()),
-        [name] | [name, "dc"] => Some((*name).to_owned()),
-        _ => None,
+        [name @ .., "dc"] if !name.is_empty() => name.join("."),
+        name => name.join("."),
     }
+}
+
+/// Returns whether a datacentre's name keeps its meaning in a queried name. A datacentre called `node` does not.
+pub(super) fn is_unambiguous(datacenter: &str) -> bool {
+    let is_kind = |label: &str| KINDS.iter().any(|kind| label.eq_ignore_ascii_case(kind));
+    !datacenter.split('.').any(is_kind)
+        && datacenter.rsplit_once('.').is_none_or(|(_, last)| !last.eq_ignore_ascii_case("dc"))
 }
 
 fn selectors(words: &[&str]) -> Vec<ServiceSelector> {
@@ -191,7 +191,7 @@ mod tests {
             ("_tcp.service.consul", QueriedName::Intermediate),
             ("ada.node.consul", node("ada", "")),
             ("ada.b.node.dc2.consul", node("ada.b", "dc2")),
-            ("web.service.a.b.consul", QueriedName::Unknown),
+            ("ada.node.us.east.dc.consul", node("ada", "us.east")),
             ("7f000001.addr.dc1.consul", QueriedName::Address(Ipv4Addr::LOCALHOST.into())),
             ("7f00000.addr.consul", QueriedName::Unknown),
             ("+f000001.addr.consul", QueriedName::Unknown),

@@ -47,6 +47,8 @@ pub(super) enum LookupResult {
     Nothing,
     /// The name exists. The list is empty if it has no records of the requested type.
     Records(Vec<DnsRecord>),
+    /// The name is an alias, and these aliases lead to a name that does not exist (NXDOMAIN, by RFC 6604, section 3).
+    DanglingAlias(Vec<DnsRecord>),
 }
 
 impl Zone<'_> {
@@ -92,6 +94,7 @@ impl Zone<'_> {
             QueriedName::Node { datacenter, name } => {
                 let datacenter = self.datacenter(datacenter);
                 host_target(self.host(name).filter(|host| host.is_in(datacenter)))
+                    .or_else(|| self.has_node_below(name, datacenter).then(Vec::new))
             }
             QueriedName::Address(addr) => Some(address(*addr, record_type).into_iter().collect()),
             QueriedName::Unknown => None,

@@ -47,6 +47,7 @@ impl<'a> ResponseEncoder<'a> {
     pub(super) fn write(&self, found: LookupResult, zone: &Zone<'_>) -> Vec<u8> {
         let (code, mut records) = match found {
             LookupResult::Records(records) => (RCODE::NoError, records),
+            LookupResult::DanglingAlias(aliases) => (RCODE::NameError, aliases),
             LookupResult::Nothing => (RCODE::NameError, Vec::new()),
         };
         let mut is_truncated = records.len() > self.answers_max();

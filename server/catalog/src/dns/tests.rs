@@ -320,6 +320,7 @@ fn an_alias_comes_with_the_addresses_behind_it() {
         at("shop", "Web.service.consul."),
         at("circle", "circle.service.consul"),
         at("db", "db.example.org"),
+        at("lost", "none.service.consul"),
     ];
     let mut zone = TestZone::new(vec![("ada", "10.0.0.1", &[], services)]);
     zone.settings = Settings { forwards: true, ttl: 60, ..zone.settings };
@@ -346,7 +347,65 @@ fn an_alias_comes_with_the_addresses_behind_it() {
     let db = ["db.service.consul db.example.org", "db.example.org 192.0.2.7"];
     assert_eq!(answers(&whole), db);
     assert_eq!(Packet::parse(&whole).unwrap().answers[1].ttl, 5);
-    assert_eq!(answers(&complete(None)), db[..1]);
+
+    let code = |message: &[u8]| Packet::parse(message).unwrap().rcode();
+    assert_eq!(code(&complete(None)), RCODE::ServerFailure);
+    for (theirs, flags, ours) in [
+        (RCODE::NoError, PacketFlag::empty(), RCODE::NoError),
+        (RCODE::NameError, PacketFlag::empty(), RCODE::NameError),
+        (RCODE::NoError, PacketFlag::TRUNCATION, RCODE::ServerFailure),
+        (RCODE::ServerFailure, PacketFlag::empty(), RCODE::ServerFailure),
+        (RCODE::Refused, PacketFlag::empty(), RCODE::ServerFailure),
+    ] {
+        let mut response = Packet::parse(&asked).unwrap().into_reply();
+        *response.rcode_mut() = theirs;
+        response.set_flags(flags);
+        let response = response.build_bytes_vec().unwrap();
+        let answer =
+            zone.zone().answer_alias(&message, Transport::Udp, alias.clone(), Some(&response));
+        let aliases = usize::from(ours != RCODE::ServerFailure);
+        assert_eq!(
+            (code(&answer), &answers(&answer)[..]),
+            (ours, &db.map(str::to_owned)[..aliases])
+        );
+    }
+    let lost = bytes(&zone, &query("lost.service.consul", TYPE::A, None), Transport::Udp);
+    assert_eq!((code(&lost), answers(&lost).len()), (RCODE::NameError, 1));
+}
+
+#[test]
+fn targets_of_srv_records_resolve_whatever_the_datacentre_is_called() {
+    for datacenter in
+        ["us.east", "US.East.1", "node", "eu.service", "eu.dc", "dc", "rack 7", &"x".repeat(70)]
+    {
+        let vip = Service { address: Some("10.9.9.9".to_owned()), ..service("vip", "vip", 9) };
+        let services = vec![service("web", "web", 80), vip];
+        let zone = TestZone::new(vec![("ada", "10.0.0.1", &[("dc", datacenter)], services)]);
+        for (name, address) in
+            [("web.service.consul", "10.0.0.1"), ("vip.service.consul", "10.9.9.9")]
+        {
+            let (_, records) = ask(&zone, name, TYPE::SRV);
+            let target = records[0].rsplit(' ').next().unwrap();
+            assert_eq!(ask(&zone, target, TYPE::A).1, [address], "{datacenter}");
+        }
+    }
+}
+
+#[test]
+fn names_with_dots_are_found_and_their_parents_exist() {
+    let services = vec![service("web", "web", 80)];
+    let zone = TestZone::new(vec![("ada.example.org", "10.0.0.1", &[("dc", "us.east")], services)]);
+    for name in ["web.service.us.east.consul", "ada.example.org.node.us.east.dc.consul"] {
+        assert_eq!(ask(&zone, name, TYPE::A).1, ["10.0.0.1"], "{name}");
+    }
+    for name in
+        ["east.consul", "us.east.consul", "org.node.us.east.consul", "example.org.node.consul"]
+    {
+        assert_eq!(ask(&zone, name, TYPE::A), (RCODE::NoError, vec![]), "{name}");
+    }
+    for name in ["st.consul", "us.consul", "web.service.east.consul", "rg.node.consul"] {
+        assert_eq!(ask(&zone, name, TYPE::A).0, RCODE::NameError, "{name}");
+    }
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::domain::{Settings, is_host};
-use super::queried_name::{ServiceSelector, hex};
+use super::queried_name::{ServiceSelector, hex, is_unambiguous};
 use crate::{Catalog, Health, Host, HostAddress, Instance, prefer_steady};
 
 /// Oversampling factor: services sampled per record that fits a response. Several services may share an address.
@@ -57,8 +57,17 @@ impl<'a> Zone<'a> {
         self.catalog.node(name).map(|node| &*node.host)
     }
 
+    /// Returns whether a datacentre has this name, or a name below it.
     pub(super) fn has_datacenter(&self, name: &str) -> bool {
-        self.catalog.nodes.values().any(|node| node.host.is_in(name))
+        let mut hosts = self.catalog.nodes.values().map(|node| &node.host);
+        hosts.any(|host| host.is_in(name) || is_below(host.datacenter(), name))
+    }
+
+    /// Returns whether a node's name is below `name`, as `db.example.org` is below `org`. The shorter name must exist
+    /// then, because resolvers conclude from NXDOMAIN that nothing exists below a name (RFC 8020).
+    pub(super) fn has_node_below(&self, name: &str, datacenter: &str) -> bool {
+        let mut hosts = self.catalog.nodes.values().map(|node| &node.host);
+        hosts.any(|host| is_below(&host.name, name) && host.is_in(datacenter))
     }
 
     /// Resolves an empty datacentre name to that of the answering node.
@@ -108,7 +117,11 @@ impl<'a> Zone<'a> {
         };
         let (datacenter, domain) = (host.datacenter(), &self.settings.domain);
         let name = format!("{}.node.{datacenter}.{domain}", host.name);
-        let name = if is_host(&name) { name } else { self.address_name(host, addr) };
+        let name = if is_host(&name) && is_unambiguous(datacenter) {
+            name
+        } else {
+            self.address_name(host, addr)
+        };
         Some(Target { name, addr: Some(addr) })
     }
 
@@ -130,7 +143,14 @@ impl<'a> Zone<'a> {
     }
 
     fn address_name(&self, host: &Host, addr: IpAddr) -> String {
-        format!("{}.addr.{}.{}", hex(addr), host.datacenter(), self.settings.domain)
+        let (hex, datacenter, domain) = (hex(addr), host.datacenter(), &self.settings.domain);
+        let name = format!("{hex}.addr.{datacenter}.{domain}");
+        // A tag may hold any text, but clients must be able to resolve the target of an SRV record.
+        if is_host(&name) && is_unambiguous(datacenter) {
+            name
+        } else {
+            format!("{hex}.addr.{domain}")
+        }
     }
 
     /// Names for the reverse lookup of an address: those of nodes, otherwise those of services.
@@ -150,6 +170,13 @@ impl<'a> Zone<'a> {
         let names: BTreeSet<_> = found.map(name).filter(|name| is_host(name)).collect();
         names.into_iter().collect()
     }
+}
+
+/// Returns whether `name` consists of some labels in front of `parent`, in any letter case.
+fn is_below(name: &str, parent: &str) -> bool {
+    let dot_at = name.len().checked_sub(parent.len() + 1);
+    let end = dot_at.and_then(|at| name.get(at..)?.strip_prefix('.'));
+    end.is_some_and(|end| end.eq_ignore_ascii_case(parent))
 }
 
 /// Address in a service definition.

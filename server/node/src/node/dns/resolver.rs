@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use kv_catalog::Catalog;
-use kv_catalog::dns::{Answer, Distances, RCODE, Settings, Transport, Zone, refuse};
+use kv_catalog::dns::{Answer, Distances, ForeignAlias, RCODE, Settings, Transport, Zone, refuse};
 use tokio::sync::watch;
 
 use super::forward::Forwarder;
@@ -90,7 +90,13 @@ impl DnsResolver {
                 response.unwrap_or_else(|| refuse(message, RCODE::ServerFailure))
             }
             (Answer::ForeignAlias(alias), Some(forward)) => {
-                let response = forward.query(&alias.query(), transport).await;
+                let query = alias.query();
+                let mut response = forward.query(&query, transport).await;
+                if transport == Transport::Udp
+                    && response.as_deref().is_some_and(ForeignAlias::is_truncated)
+                {
+                    response = forward.query(&query, Transport::Tcp).await;
+                }
                 let catalog = Arc::clone(&self.catalog.borrow());
                 self.zone(&catalog).answer_alias(message, transport, alias, response.as_deref())
             }

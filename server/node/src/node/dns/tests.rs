@@ -120,7 +120,35 @@ fn queries_about_other_domains_are_forwarded() {
     let closed = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let (server, _catalogs) = start_web(Some(closed), 1);
     assert_eq!(query_udp(server, "example.org"), (RCODE::ServerFailure, 0, false));
-    assert_eq!(query_udp(server, "away.service.consul"), (RCODE::NoError, 1, false));
+    assert_eq!(query_udp(server, "away.service.consul"), (RCODE::ServerFailure, 0, false));
+}
+
+#[test]
+fn a_truncated_response_about_an_alias_is_fetched_again_over_tcp() {
+    let other = DnsConfig { domain: "example.org".parse().unwrap(), ..config(None) };
+    let (other_server, _catalog) = start_server(&other, catalog(100));
+    let (server, _catalogs) = start_web(Some(other_server), 1);
+    let (code, _, is_truncated) = query_udp(server, "away.service.consul");
+    assert_eq!((code, is_truncated), (RCODE::NoError, true));
+    let mut stream = TcpStream::connect(server).unwrap();
+    assert_eq!(query_tcp(&mut stream, "away.service.consul"), Some((RCODE::NoError, 101, false)));
+}
+
+#[test]
+fn a_query_does_not_wait_for_an_earlier_one_on_its_connection() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let (server, _catalogs) = start_web(Some(silent.local_addr().unwrap()), 1);
+    let mut stream = TcpStream::connect(server).unwrap();
+    let query = query_bytes("example.org");
+    let len = u16::try_from(query.len()).unwrap().to_be_bytes();
+    stream.write_all(&[&len[..], &query].concat()).unwrap();
+    assert_eq!(query_tcp(&mut stream, "web.service.consul"), Some((RCODE::NoError, 1, false)));
+    // The earlier query is still answered, even after the client has closed its sending side.
+    stream.shutdown(std::net::Shutdown::Write).unwrap();
+    drop(silent);
+    let mut answer = Vec::new();
+    stream.read_to_end(&mut answer).unwrap();
+    assert_eq!(summary(&answer[2..]), (RCODE::ServerFailure, 0, false));
 }
 
 /// On Linux, all of 127.0.0.0/8 is local, and the system would answer from 127.0.0.1.
