@@ -3,8 +3,40 @@
 
 import base64
 import os
+import sys
 
-from harness import Context, Host, connect_by_switch, expect_cluster, main, make_hosts, make_lan, wait_until
+from harness import (
+    Context,
+    Host,
+    connect_by_switch,
+    expect,
+    expect_cluster,
+    main,
+    make_hosts,
+    make_lan,
+    run,
+    wait_until,
+)
+
+# Prints the seconds between the second and the fourth query for members that reaches host 2. The program starts the node
+# itself, so that it misses no query.
+MEASURE_QUERIES = r"""
+import socket, subprocess, sys, time
+listener = socket.socket(type=socket.SOCK_DGRAM)
+listener.bind(("", 5353))
+group = socket.inet_aton("224.0.0.251") + socket.inet_aton("10.77.0.2")
+listener.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, group)
+listener.settimeout(30)
+node, times = subprocess.Popen(sys.argv[1:], stdout=subprocess.DEVNULL), []
+try:
+    while len(times) < 4:
+        message = listener.recv(9000)
+        if message[2] < 0x80 and message[12:].startswith(b"\x0a_rumormill"):
+            times.append(time.monotonic())
+finally:
+    node.kill()
+print(times[3] - times[1])
+"""
 
 
 def start_node(host: Host, *flags) -> None:
@@ -73,5 +105,13 @@ def two_shared_networks(context: Context) -> None:
     expect_cluster(*hosts)
 
 
+def intervals_double(context: Context) -> None:
+    """A lone node waits one, two and then four seconds between its queries (RFC 6762, section 5.2)."""
+    one, two = make_lan(context)
+    node = [*one.wrapper, context.program, "node", "--in-memory", "--bind", "10.77.0.1:7946", "--join", "lan-open"]
+    seconds = float(run(*two.wrapper, sys.executable, "-c", MEASURE_QUERIES, *node).stdout)
+    expect(seconds > 5, f"the second and the fourth query are only {seconds:.1f} s apart")
+
+
 if __name__ == "__main__":
-    main(saved_members_behind_vpn, virtual_machines_with_saved_members, two_shared_networks)
+    main(saved_members_behind_vpn, virtual_machines_with_saved_members, two_shared_networks, intervals_double)
