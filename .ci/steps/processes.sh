@@ -18,6 +18,7 @@ step_scenarios() {
     check tests/agent.py "$KV"
     check tests/isolation.py "$KV"
     check tests/terminals.py "$KV"
+    check tests/children.py "$KV"
 }
 
 # No stranger, stalled log or other team harms a node or a server, and certificates and the audit log hold.

@@ -28,20 +28,16 @@ mod services;
 mod setting_name;
 mod tls;
 mod top;
+mod usage_error;
 pub(crate) mod values;
 mod variables;
 mod wan;
 mod watch;
 
-use std::ffi::OsString;
-
-use clap::error::ErrorKind;
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use kv_admin::members::MembersFormat;
 use kv_config::tag::Tag;
-use kv_config::terminal::escape;
 use kv_config::{ConfigError, SeedAddr, program};
-use rumormill_host::escape::hide_passwords;
 
 use access::TokenArgs;
 use backup::BackupArgs;
@@ -108,7 +104,8 @@ pub(crate) enum Command {
     /// Diagnose a node or a cell, and name the fix for each fault.
     ///
     /// Checks ports, firewalls, label, keys, clock, packet sizes, disks and the access file. If the cluster has
-    /// a cell, also checks its leader, quorum and servers. The exit code is 0 if no problem was found, else 1.
+    /// a cell, also checks its leader, quorum and servers. The exit code is 0 if no problem was found, 1
+    /// otherwise, and 69 if a running server could not be examined.
     Doctor(DoctorArgs),
     /// Save a consistent copy of the nodes' store while the node runs.
     ///
@@ -251,24 +248,21 @@ impl Cli {
         program::adopt_name(std::env::args_os().next().unwrap_or_default().as_ref(), || {
             Self::command().get_subcommands().map(|it| it.get_name().to_owned()).collect()
         });
-        let read = |shown: fn(OsString) -> OsString| {
-            let arguments = std::env::args_os().map(shown).collect();
-            environment::read(arguments, |name| program::variable(name).map(shown))
+        let arguments: Vec<_> = std::env::args_os().collect();
+        let read = |rewrite: usage_error::Rewrite<'_>| {
+            let arguments = arguments.iter().cloned().map(rewrite).collect();
+            environment::read(arguments, |name| program::variable(name).map(rewrite))
         };
-        let error = match read(|text| text) {
+        let error = match read(&|text| text) {
             Ok(cli) => return Ok(cli),
             Err(ReadError::File(error)) => return Err(error),
             Err(ReadError::Usage(error)) => error,
         };
-        // The message may quote arguments, which may contain control characters and passwords. The file, perhaps a
-        // pipe, is not read again for errors that quote nothing.
-        if error.kind() != ErrorKind::MissingRequiredArgument
-            && let Err(ReadError::Usage(escaped)) =
-                read(|text| hide_passwords(&escape(&text.to_string_lossy())).into())
-        {
-            escaped.exit()
-        }
-        error.exit()
+        let redacted = usage_error::redact(error, &arguments, |rewrite| match read(rewrite) {
+            Err(ReadError::Usage(error)) => Some(error),
+            _ => None,
+        });
+        redacted.exit()
     }
 }
 

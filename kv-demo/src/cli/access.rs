@@ -126,6 +126,9 @@ impl TokenArgs {
         let random =
             random.map_err(|error| format!("the system gives no random bytes: {error}"))?;
         let token = NewToken::new(&args.name, &rules, random)?;
+        if args.token_file.is_none() {
+            kv_config::secret::make_private(io::stderr());
+        }
         // The token is saved first, so that a failure leaves no entry whose token nobody has.
         match &args.token_file {
             Some(path) => save_token(path, &token.secret).map_err(|error| {

@@ -25,6 +25,7 @@ use kv_config::{
 use super::client::{ADDR, ClientSettings};
 use super::help::{self, brief, groups};
 use super::setting_name::{SettingName, variable_name};
+use super::usage_error::HIDDEN;
 use super::{Cli, Command as CliCommand};
 
 /// Commands that run a server.
@@ -303,7 +304,9 @@ fn key_to_flags(
                 (None, Some(choices)) => format!("use one of {choices}"),
                 (None, None) => error.kind().to_string(),
             };
-            refuse(format!("has `{text}`: {fix}"))
+            // The value of a switch may be a secret, as in `require_token = "TOKEN"`.
+            let shown = if flag.get_action().takes_values() { text.as_str() } else { HIDDEN };
+            refuse(format!("has `{shown}`: {fix}"))
         });
         flags.extend(word?);
     }

@@ -42,6 +42,7 @@ mod redis_clients;
 mod redis_streams;
 mod reports;
 mod same_nodes;
+mod secrets;
 mod seeds;
 mod services;
 mod status;

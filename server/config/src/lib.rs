@@ -19,7 +19,8 @@
 //! | [`greeting`] | what a starting member tells its user about joining |
 //! | [`program`] | the name by which the program calls itself, and its environment variables |
 //! | [`exit`] | the result of a command, and exit codes |
-//! | [`signals`], `parts` | termination signals, and helper processes that survive a killed parent |
+//! | [`signals`] | termination signals |
+//! | [`child`] | child processes that run a user's command |
 //! | [`names`], [`table`], [`terminal`] | readable names, tables, and escaping of untrusted text on a
 //! terminal |
 //! | [`output_file`] | atomic replacement of backups, reports and key files |
@@ -27,6 +28,7 @@
 
 pub mod advertised;
 pub mod answers;
+pub mod child;
 pub mod diagnosis;
 pub mod exit;
 pub mod exposure;
@@ -39,8 +41,6 @@ pub mod membership;
 pub mod names;
 mod node_file;
 pub mod output_file;
-#[cfg(target_os = "linux")]
-pub mod parts;
 pub mod port_diagnosis;
 pub mod program;
 pub mod resolve;

@@ -17,7 +17,9 @@ fn read_words(words: &[&str], variables: &[(&str, &str)]) -> Result<Subcommand, 
 /// Sets up a node that keeps its store in memory, unless it gets a directory.
 fn setup(line: &str, variables: &[(&str, &str)]) -> Result<kv_node::node::NodeSetup, String> {
     let words: Vec<_> = line.split_whitespace().collect();
-    let variables = [&[("KV_DEMO_IN_MEMORY", "true"), ("KV_DEMO_INSECURE", "gossip,http,loopback")], variables].concat();
+    let variables =
+        [&[("KV_DEMO_IN_MEMORY", "true"), ("KV_DEMO_INSECURE", "gossip,http,loopback")], variables]
+            .concat();
     let Subcommand::Node(args) = read_words(&words, &variables)? else { panic!("a node") };
     args.setup().map_err(|error| error.to_string())
 }
@@ -209,7 +211,7 @@ fn a_wrong_key_is_named_with_its_line_and_the_fix() {
     let folder = Folder::new();
     for (line, fix) in [
         ("fsync = 'often'", "`fsync` has `often`: use one of always, everysec, no"),
-        ("cache = 'perhaps'", "`cache` has `perhaps`: use one of on, off"),
+        ("cache = 'perhaps'", "`cache` has `…`: use one of on, off"),
         ("maxmemory = 7", "`maxmemory` has `7`: give a size"),
         ("resp = ['::1', '::2']", "`resp` takes one value"),
         ("resp = 2026-01-01", "`resp` takes a text"),
