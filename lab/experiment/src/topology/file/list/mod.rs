@@ -19,10 +19,11 @@ mod table;
 mod top;
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
-use super::delay::LinkDelay;
+use super::delay::{self, LinkDelay};
 use super::fields::{FIELDS_MAX, Fields};
-use super::problem::{EdgeListProblem, Found};
+use super::problem::{EdgeListProblem, Found, shortened};
 use super::raw::Raw;
 use columns::Columns;
 use delays::UnnamedValues;
@@ -154,6 +155,9 @@ fn list(sheet: Sheet<'_>, start: usize, shape: Shape) -> Result<Raw<'_>, Found> 
     let mut raw = Raw::default();
     let first = usize::from(matches!(shape, Shape::Counted(_)));
     let has_values = !matches!(shape, Shape::Neighbors(_));
+    if !has_values {
+        check_no_times(rows)?;
+    }
     let mut values = has_values.then(|| UnnamedValues::new(sheet, rows(), first + 2));
     for row in rows() {
         let line = row.line;
@@ -169,6 +173,26 @@ fn list(sheet: Sheet<'_>, start: usize, shape: Shape) -> Result<Raw<'_>, Found> 
         read.map_err(|problem| (Some(line), problem))?;
     }
     Ok(raw)
+}
+
+/// Refuses lists of neighbours that contain a time, which would become a node. A node with a line of its own may have any
+/// name.
+fn check_no_times<'a, Rows: Iterator<Item = Row<'a>>>(
+    rows: impl Fn() -> Rows,
+) -> Result<(), Found> {
+    let heads = rows().map(|mut row| row.fields.swap_remove(0));
+    let heads: BTreeSet<_> = heads.filter(|head| delay::is_time(head)).collect();
+    for Row { line, fields, .. } in rows() {
+        if let Some(time) = fields.iter().find(|it| delay::is_time(it) && !heads.contains(*it)) {
+            let time = shortened(time);
+            let reason = format!(
+                "`{time}` in line {line} stands among the neighbours of a node: write one link per line, as in \
+                 `a b {time}`"
+            );
+            return Err((Some(line), delay::invalid(reason)));
+        }
+    }
+    Ok(())
 }
 
 fn link<'a>(

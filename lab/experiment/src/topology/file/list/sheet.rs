@@ -236,7 +236,12 @@ impl Style {
             Self::Arrow(arrow) => {
                 let (head, others) = headed(line, arrow);
                 let mark = SEPARATORS.into_iter().find(|mark| others.contains(*mark));
-                once(head).chain(between(others, mark.unwrap_or('\t'))).collect()
+                match split_off_time(others).filter(|_| mark.is_none()) {
+                    Some((node, time)) => {
+                        once(head).chain(between(node, '\t')).chain([time.into()]).collect()
+                    }
+                    None => once(head).chain(between(others, mark.unwrap_or('\t'))).collect(),
+                }
             }
             Self::Colon(mark) => {
                 let (head, others) = headed(line, ":");
@@ -272,6 +277,12 @@ fn join_units(fields: Fields<'_>) -> Fields<'_> {
         }
     }
     joined
+}
+
+/// Splits a text such as `New York 40 ms` into a name and the time at its end.
+fn split_off_time(text: &str) -> Option<(&str, &str)> {
+    let mut parts = text.rmatch_indices(' ').take(2).map(|(at, _)| text.split_at(at));
+    parts.find(|(_, time)| delay::is_time(time)).map(|(name, time)| (name, time.trim()))
 }
 
 /// Returns whether a field consists of several numbers.

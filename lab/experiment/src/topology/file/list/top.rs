@@ -261,14 +261,15 @@ pub(super) fn has_inexact_counts(sheet: Sheet<'_>, start: usize, shape: Shape) -
 /// The inputs of shortest-path programs also name a source, and perhaps a target, either after the counts or on a shorter
 /// last line. A first row such as `14 21 1` is a valid link with a weight too, so only the user can decide.
 pub(super) fn check_counts(sheet: Sheet<'_>, start: usize) -> Result<(), Found> {
-    let Some(first) = sheet.rows().nth(start).filter(|row| row.fields.len() <= 4) else {
-        return Ok(());
-    };
-    let numbers: Option<Vec<usize>> = first.fields.iter().map(|it| it.parse().ok()).collect();
-    let Some([a, b, further @ ..]) = numbers.as_deref() else { return Ok(()) };
-    let (a, b) = (*a, *b);
+    let Some(first) = sheet.rows().nth(start) else { return Ok(()) };
+    let [a, b, further @ ..] = &first.fields[..] else { return Ok(()) };
+    let (Ok(a), Ok(b)) = (a.parse::<usize>(), b.parse::<usize>()) else { return Ok(()) };
     let below = || sheet.rows().skip(start + 1);
     let width = below().next().map_or(0, |row| row.fields.len());
+    // A long first row above rows of different lengths is a node with its neighbours.
+    if further.len() > 2 && below().any(|row| row.fields.len() != width) {
+        return Ok(());
+    }
     let source = below().last().filter(|row| row.fields.len() < width).map(|row| row.line);
     let links = || below().filter(|row| Some(row.line) != source);
     // If the same link follows anyway, both readings give the same network.
@@ -284,12 +285,17 @@ pub(super) fn check_counts(sheet: Sheet<'_>, start: usize) -> Result<(), Found> 
     let is_count =
         a >= nodes && b == links || [a, b] == [nodes, 2 * links] || [a, b] == [links, nodes];
     // A sparse matrix begins with the numbers of its rows, columns and entries.
-    let is_matrix_size = a == b && a >= nodes && further == [links];
+    let is_matrix_size =
+        a == b && a >= nodes && matches!(further, [entries] if entries.parse() == Ok(links));
     // After an edit of the links, their count is out of date. As a node, it would lie far beyond all others.
     let is_stale = a == nodes
         && b > nodes + 1
         && ids.iter().all(|id| id.parse().is_ok_and(|id: usize| id <= nodes));
-    if (is_count || is_matrix_size || is_stale) && links > LINKS_MIN {
+    // With few links, only exact counts are more than a coincidence.
+    let is_exact = [a, b] == [nodes, links] && links >= LINKS_MIN && !further.is_empty();
+    // A source is a whole number too, whereas `4 5 12.5` is almost surely a link.
+    let is_whole = further.iter().all(|field| field.parse::<usize>().is_ok());
+    if is_exact || (is_count || is_matrix_size || is_stale) && is_whole && links > LINKS_MIN {
         return Err(doubtful_counts(first.line, source));
     }
     Ok(())

@@ -9,6 +9,8 @@ fn a_first_line_that_may_hold_counts_is_refused_and_both_ways_out_work() {
     for (first, list) in [
         ("4 5 1", weighted),
         ("4 5 1 3", weighted),
+        ("4 5 1 0 0", weighted),
+        ("4 5 0.5", weighted),
         ("4 10 1", weighted),
         ("5 4 1", weighted),
         ("4 7 1", weighted),
@@ -27,6 +29,8 @@ fn a_first_line_that_may_hold_counts_is_refused_and_both_ways_out_work() {
         assert_eq!(names(&format!("#{first}\n{list}")).len(), 4, "{first}");
         assert!(links(&format!("{list}{first}\n")).len() > list.lines().count(), "{first}");
     }
+    assert!(refusal("3 2 1\n1 2 5\n2 3 7\n").contains("line 1 may hold the counts"));
+    assert_eq!(links("4 5 1.5\n5 1 2.5\n1 2 3.5\n2 3 4.5\n3 4 5.5\n").len(), 5);
     let with_source = refusal(&format!("4 5\n{weighted}1\n"));
     assert!(with_source.contains("`#` before it, and before line 7"), "{with_source}");
     assert_eq!(told(&format!("4 2 1\n{weighted}")), "links.txt: 4 nodes, 6 links");
@@ -55,6 +59,7 @@ fn a_delay_that_would_be_skipped_or_is_ambiguous_is_refused() {
         ("from,to,fiber_latency\na,b,1\n", 1, "`fiber_latency` may or may not be the delay"),
         ("a b 100 4ms 2ms\nb c 100 4ms 2ms\n", 1, "`4ms` and `2ms` in line 1 are both times"),
         ("source target\n1 2 5\n2 3 7\n3 1 9\n", 1, "line 1 has fewer headings than the rows"),
+        ("a: b 40ms\nb: c 80ms\n", 1, "`40ms` in line 1 stands among the neighbours"),
         ("a b {}\nb c {'delay': None}\n", 2, "`None` is not a time"),
         ("graph {\na -- b [delay=\"1,250\"]\n}", 2, "`1,250` could be thousands"),
         (
@@ -95,6 +100,7 @@ fn a_time_with_a_unit_is_the_delay_wherever_it_stands() {
             "src,dst,cost,lag\na,b,1,40 ms\nb,c,1,80 ms\n",
             "; `lag` was taken for the delay; the column `cost` was not used",
         ),
+        ("a -- b 40ms\nb -- c 80 ms\n", ""),
         ("a b 1000 40ms\nb c 1000 80ms\n", "; the column with `1000` was not used"),
         ("a b 10Mbit 40ms\nb c 1Gbit 80ms\n", "; the column with `10Mbit` was not used"),
         ("a b 10 Mbit 40000 us\nb c 1 Gbit 0,08 s\n", "; the column with `10Mbit` was not used"),
