@@ -99,7 +99,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("node.toml");
         std::fs::write(&path, format!("[defaults]\n{keys}\n")).unwrap();
-        let line = format!("kv-demo node --in-memory --name a --config {} {flags}", path.display());
+        let line = format!("kv-demo node --dev --name a --config {} {flags}", path.display());
         let variable = |name: &str| {
             let mut pairs = variables.split(' ').filter_map(|pair| pair.split_once('='));
             pairs.find(|(key, _)| *key == name).map(|(_, value)| value.into())

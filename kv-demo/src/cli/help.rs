@@ -133,10 +133,10 @@ Add the line for your shell to the shell's startup file:
 pub(super) const KEYGEN: &str = "\
 Generate a key for gossip encryption.
 
-The key has 32 random bytes and is printed in base64. Serf and Consul accept it, too. Write the key to a file that \
-only you can read, and give the same file to every node and server:
+The key has 32 random bytes and is printed in base64. Serf and Consul accept it, too. If the output is a file, the \
+command makes it readable only by you. Give the same file to every node and server:
 
-  (umask 077; kv-demo keygen > keys)
+  kv-demo keygen > keys
   kv-demo node --data-dir data --encrypt-key-file keys";
 
 /// `kv-demo node`.
@@ -332,7 +332,7 @@ other members accept the lines. At its end the program waits until all members h
 all three:
 
   ./job | kv-demo chat --group log --order total --stay \\
-    --join HOST:PORT > all.log
+    --encrypt-key-file keys --join HOST:PORT > all.log
 
 To only listen in a script, keep the input open: sleep infinity | kv-demo chat --group log. The exit code is 1 if a \
 member may lack lines. Ctrl-C leaves and exits; a second one exits at once. In scripts, send SIGTERM: background jobs \
@@ -364,7 +364,7 @@ A cluster rotates its key without interruption in three steps. Finish each step 
 begin the next step. First install the new key, so that all members can decrypt with it. Then make all members encrypt \
 with the new key. Finally remove the old key:
 
-  (umask 077; kv-demo keygen > new.key)
+  kv-demo keygen > new.key
   kv-demo keys install new.key
   kv-demo keys use FINGERPRINT
   kv-demo keys remove OLD-FINGERPRINT

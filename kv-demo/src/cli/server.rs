@@ -34,15 +34,15 @@ pub(super) struct ServerArgs {
     /// [default: the address of --bind, or else the address from which this host reaches its first peer]
     #[arg(long, value_name = "ADDR[:PORT]", value_parser = GossipAddr::parse_advertise)]
     advertise: Option<GossipAddr>,
-    /// Gossip addresses of members to join, separated by commas. The flag may be repeated. HOST is an IP address or a
-    /// host name. Without PORT, the port of --bind is tried first, then 7946. A name that starts with an underscore or
+    /// Gossip addresses of members to join, separated by commas or blanks. The flag may be repeated. HOST is an IP
+    /// address or a host name. Without PORT, the port of --bind is tried first, then 7946. A name that starts with an underscore or
     /// with `srv:` is looked up as an SRV record. The NAME of memberlist's form is not checked. At a node, `lan` finds the nodes on the
     /// local network that have the same label, by multicast DNS, and needs a gossip key; `lan-open` needs none. Addresses that do not answer are retried without limit, and names are
     /// resolved again each time
     #[arg(long, value_name = "[NAME/]HOST[:PORT]|_SERVICE,...", value_parser = values::seeds)]
     join: Vec<Listed<Seed>>,
-    /// Tags that this member announces, such as role=web,port=8080. The flag may be repeated. All members see the tags,
-    /// including Serf's agents. These tags share 512 bytes with Rumormill's own
+    /// Tags that this member announces, such as role=web,port=8080. Write a comma within a value as `\,`. The flag may be
+    /// repeated. All members see the tags, including Serf's agents. These tags share 512 bytes with Rumormill's own
     #[arg(long, value_name = "NAME=VALUE,...", value_parser = values::tags)]
     tag: Vec<Listed<Tag>>,
     /// DNS server that resolves the names in --join. Without this flag, the system's resolver looks up hosts, and the

@@ -128,10 +128,10 @@ fn check_flag(server: &Command, flag: &Arg, context: &str, folder: &Folder) -> b
 fn each_flag_of_a_server_is_also_a_variable_and_a_key() {
     let (all, folder) = (parser(None), Folder::new());
     // Flags without which others have no effect.
-    let common = "--data-dir=DIR --label=blue --encrypt-key-file=DIR/keys --resp=127.0.0.1:2";
+    let common = "--data-dir=DIR --label=blue --encrypt-key-file=DIR/keys --resp=127.0.0.1:2 --insecure=loopback";
     let node = |mode| format!("{common} --mode={mode} --election=votes --expect=3");
     let with_token = format!("{common} --http-token-file=DIR/keys");
-    let without_dir = "--label=blue".to_owned();
+    let without_dir = "--label=blue --insecure=gossip".to_owned();
     for (name, contexts) in [
         ("node", vec![node("matching"), node("classic"), with_token.clone(), without_dir]),
         ("cell", vec![common.to_owned(), with_token]),
@@ -187,7 +187,7 @@ fn the_file_in_the_docs_serves_nodes_and_servers() {
 #[test]
 fn shared_keys_that_are_meant_for_the_servers_do_not_stop_a_node() {
     let folder = Folder::new();
-    let keys = "expect = 3\nmaxmemory = '2mb'\ndata_dir = 'a'\npacket_size_max = 1200\n";
+    let keys = "insecure = ['gossip']\nexpect = 3\nmaxmemory = '2mb'\ndata_dir = 'a'\npacket_size_max = 1200\n";
     let path = folder.file("a.toml", &format!("[defaults]\n{keys}wan_bind = '::1'\ndns = '::1'"));
     let node = setup(&format!("kv-demo node --config {path}"), &[]).unwrap();
     assert_eq!((node.http.unwrap().port(), node.hints.len()), (30_500, 0));
