@@ -31,6 +31,21 @@ def check_queues(page, ports):
         client.close()
 
 
+def check_dot_keys(page, port):
+    """The keys "." and "..", which a browser removes from a path, are listed and hide no other key."""
+    for key in (".", "..", ".env"):
+        assert request("127.0.0.1", port, "PUT", f"/v1/kv/{key}", "x").ok, key
+    page.one("#cell-keys-read").click()
+    page.until("the top level is listed", lambda: page.first("#cell-keys") == [".", "..", ".env", HOSTILE_KEY])
+    for prefix, keys in (("..", [".."]), (".", [".", "..", ".env"])):
+        page.search(prefix)
+        page.until(f"{prefix} finds its keys", lambda keys=keys: page.first("#cell-keys") == keys)
+    values = [row[0].split("\n")[1] for row in page.rows("#cell-keys")]
+    assert "cannot request this key" in values[0] and values[2] == "x", values
+    page.look("dots", (1280, 900))
+    page.search("")
+
+
 def check_both_stores(page):
     """At a node, a search shows the value of a key in each store, and who holds the key's lock."""
     page.search(HOSTILE_KEY)
@@ -73,6 +88,7 @@ def check(program, open_page, sizes):
             urllib.request.urlopen(write).close()
             page.until("key and value are text", lambda: page.rows("#locks")[0][0] == f"{HOSTILE_KEY}\n{HOSTILE_VALUE}")
             assert page.count("#owned") == 0 and page.count("img") == 0
+            check_dot_keys(page, http_ports[0])
             check_queues(page, redis)
             page.banner("Healthy", "The cell is working")
             page.until("one can fail", lambda: "can lose 1 server" in page.one("#effect").text)

@@ -30,6 +30,12 @@ from page import TIMEOUT_S, start_browser
 HOSTILE_NAME = "<img src=x onerror=document.title='owned'>\u202e"
 SHOWN_NAME = HOSTILE_NAME.replace("\u202e", "\\u{202e}")
 HOSTILE_KEY = "<b id=owned>key</b>"
+TOKEN = "a-token-of-the-status-page-test"
+# Keeps every text of the banner, however briefly it is shown.
+RECORD_BANNERS = """
+    window.banners = [];
+    const banner = document.getElementById("banner");
+    new MutationObserver(() => banners.push(banner.textContent)).observe(banner, { subtree: true, childList: true });"""
 NARROW, WIDE = (390, 780), (1280, 900)
 
 
@@ -168,6 +174,55 @@ def check_search(page, a):
     page.search("")
 
 
+def check_long_value(page, a):
+    """A long value is cut at first, and a button shows the rest."""
+    value = "0123456789" * 10_000 + "end"
+    expect(a.put("/kv/long", value).ok, "the value is refused")
+    page.search("long")
+    page.until("the page admits the cut", lambda: "cut at 4,000 of 100,003 characters" in page.one("#node-keys-note").text)
+    page.look("long-value", WIDE)
+    page.one("#node-keys-whole").click()
+    assert page.rows("#node-keys") == [[f"long\n{value}", ""]] and not page.one("#node-keys-whole").is_displayed()
+
+
+def check_blanks(page, a):
+    """Keys that differ only in blanks look different, and the link of each key finds that key."""
+    for key in ("gap a", "gap a ", "gap  a", "gap\u00a0a"):
+        add(a, key, "x")
+    page.search("gap")
+    shown = {"gap a", "gap a␣", "gap␣␣a", "gap\\u{a0}a"}
+    page.until("four different keys are listed", lambda: set(page.first("#node-keys")) == shown)
+    page.look("blanks", NARROW)
+    page.browser.find_element(By.LINK_TEXT, "gap a␣").click()
+    page.until("the link finds its key", lambda: page.first("#node-keys") == ["gap a␣"])
+
+
+def check_open_search(page, a):
+    """A search that stays open shows a delete."""
+    add(a, "brief", "x")
+    page.search("brief")
+    page.until("the key is found", lambda: page.first("#node-keys") == ["brief"])
+    expect(a.request("DELETE", "/kv/brief").ok, "the delete is refused")
+    page.until("the key is gone", lambda: "No readable key" in page.one("#node-keys-note").text)
+    page.search("")
+
+
+def check_reconnection(program, browser, folder):
+    """A search that stays open during a restart shows the keys of the new run."""
+    node = start_node(program, "restarted", "--dev")
+    try:
+        add(node, "color", "green")
+        page = Page(browser, f"http://{node.http_address}/#q=color", folder, "#node-keys tr")
+        node.kill()
+        page.banner("No connection", "does not answer")
+        assert page.first("#node-keys") == ["color"], "the last state stays"
+        node.start()
+        page.banner("Degraded", "alone")
+        page.until("the lost key is gone", lambda: "No readable key" in page.one("#node-keys-note").text)
+    finally:
+        node.kill()
+
+
 def check_services(page, a, b):
     """The banner names the node of a failing check, and the page shows the instance and the output as text."""
     def update(node, status):
@@ -210,6 +265,47 @@ def check_rights(program, browser, folder):
         page.until("the token's prefix is read", lambda: "No readable key begins" in page.one("#node-keys-note").text)
     finally:
         browser.execute_cdp_cmd("Network.setExtraHTTPHeaders", {"headers": {}})
+        node.kill()
+
+
+def check_pause(program, browser, folder):
+    """A node that was paused does not take the age of the waiting messages for clock skew."""
+    a = start_node(program, "paused")
+    b = start_node(program, "running", "--join", a.gossip_address)
+    try:
+        a.wait_ready()
+        page = Page(browser, f"http://{a.http_address}/", folder)
+        page.banner("Healthy", "Everything is working")
+        browser.execute_script(RECORD_BANNERS)
+        # The second node stops too, so that no fresh message can hide the old ones.
+        a.send_signal(signal.SIGSTOP)
+        time.sleep(1.1)
+        b.send_signal(signal.SIGSTOP)
+        time.sleep(0.6)
+        a.send_signal(signal.SIGCONT)
+        browser.execute_async_script("loadOwn().then(render).then(arguments[0])")
+        banners = browser.execute_script("return banners")
+        assert not any("clock" in banner.lower() for banner in banners), banners
+    finally:
+        a.kill()
+        b.kill()
+
+
+def check_token(program, browser, folder):
+    """A node with a token makes a local browser ask for it, and the page works with the answer."""
+    path = scratch_folder() / "token"
+    path.touch(mode=0o600)
+    path.write_text(TOKEN)
+    node = start_node(program, "closed", "--dev", "--http-token-file", path, "--insecure", "gossip")
+    try:
+        answer = node.request("GET", "/", headers={"accept": "text/html"}, timeout=TIMEOUT_S)
+        assert answer.status == 401 and "the token as password" in answer.headers["www-authenticate"], answer
+        # A headless browser shows no dialogue, but takes the password from the address.
+        page = Page(browser, f"http://reader:{TOKEN}@{node.http_address}/", folder)
+        page.banner("Degraded", "alone")
+        assert "not visible" not in page.one("body").text
+        assert not page.one("#token-field").is_displayed(), "there is no cell whose token could be missing"
+    finally:
         node.kill()
 
 
@@ -318,6 +414,9 @@ def main(program, folder=None):
     try:
         page = Page(browser, f"http://{a.http_address}/", folder)
         check_members_and_network(page)
+        check_long_value(page, a)
+        check_blanks(page, a)
+        check_open_search(page, a)
         check_writes(page, a, b)
         check_search(page, a)
         check_services(page, a, b)
@@ -339,7 +438,11 @@ def main(program, folder=None):
         check_pair(program, browser, folder)
         print("a pair: ok", flush=True)
         check_rights(program, browser, folder)
-        print("a token with few rights: ok", flush=True)
+        check_token(program, browser, folder)
+        print("tokens: ok", flush=True)
+        check_reconnection(program, browser, folder)
+        check_pause(program, browser, folder)
+        print("a restart and a pause: ok", flush=True)
         sizes = [(NARROW, "narrow"), (WIDE, "wide")]
         cell_page.check(program, lambda url, sign: Page(browser, url, folder, sign), sizes)
         print("a cell: ok", flush=True)

@@ -27,7 +27,9 @@ async function request(path) {
   let response, text;
   try {
     const headers = cellToken && CELL_ROUTE.test(path) ? { "X-Consul-Token": cellToken } : {};
-    response = await fetch(path, { headers, signal: AbortSignal.timeout(TIMEOUT_MS), cache: "no-store" });
+    // The page's own address may contain the token as a password, and `fetch` refuses paths relative to such an address.
+    const url = new URL(path, location.origin + location.pathname);
+    response = await fetch(url, { headers, signal: AbortSignal.timeout(TIMEOUT_MS), cache: "no-store" });
     text = await response.text();
   } catch {
     throw new Error("No response has arrived.");
@@ -66,7 +68,9 @@ const needsCellToken = () => IS_NODE && isDenied(errors.raft) && !isDenied(error
 function setCellToken(token) {
   // A header cannot hold other characters, and no token has them.
   cellToken = token.replace(/[^!-~]/g, "");
-  for (const name of ["peers", "raft", "locks", "redis", "queues"]) if (isDenied(errors[name])) delete errors[name];
+  for (const name of ["peers", "raft", "locks", "redis", "queues", "session"]) {
+    if (isDenied(errors[name])) delete errors[name];
+  }
 }
 
 let allMembers = { members: [], change: null, at: -Infinity };

@@ -21,8 +21,12 @@ function blindSpots() {
     ["services", "services"],
     ["checks", "checks"],
   ].filter(([name]) => errors[name] && !isAbsent(errors[name]));
-  const why = (name) =>
-    name === "raft" && needsCellToken() && !cellToken ? "Enter the cell's token below." : errors[name].message;
+  // A request carries one token, so it cannot satisfy a node and a cell whose tokens differ.
+  const tokenAdvice = () =>
+    cellToken
+      ? `${errors.raft.message}. If this node has another token than the cell, open the page of a server.`
+      : "Enter the cell's token below.";
+  const why = (name) => (name === "raft" && needsCellToken() ? tokenAdvice() : errors[name].message);
   if (isDenied(errors.raft)) parts.push(["raft", "cell's servers"]);
   return parts.map(([name, part]) => `The ${part} are not visible. ${why(name)}`);
 }

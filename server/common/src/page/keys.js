@@ -1,22 +1,31 @@
 // Looks up the search text as a key and as a prefix, in the nodes' store and in the cell's store. A listing can be
-// expensive for the server, so a lookup runs once per search and is not refreshed by itself.
+// expensive for the server, so a lookup is repeated less often than the other requests, and a slow lookup more rarely.
 
 const KEYS_SHOWN = 20;
 // Maximum number of characters shown of the value of the key that was searched for, and of other values.
 const VALUE_SHOWN = 4000;
 const PREVIEW_SHOWN = 120;
 
-// The latest lookup in each store. A lookup has its `prefix`, and when it has finished either `rows` or an `error`.
+// Minimum pause between two lookups of one search.
+const LOOKUP_PAUSE_MS = 2000;
+// The pause is also this many times as long as the last lookup took, which limits the load on the server.
+const LOOKUP_PAUSE_FACTOR = 10;
+
+// The open lookup in each store. A lookup has its `prefix`, the `entries` that it has read last, the `error` of its
+// latest attempt, and in `dueAt` the time of its next attempt.
 const lookups = {};
 
 // Resolves to `fallback` if the key does not exist.
 const orMissing = (response, fallback) =>
   response.catch((error) => (isAbsent(error) ? fallback : Promise.reject(error)));
 
-function keyRow(key, value, prefix, detail = "") {
+// Returns the row of an entry. An entry without a value is a prefix of further keys.
+function keyRow({ key, value, detail = "" }, { prefix, showsWholeValue } = {}) {
+  if (value === undefined) return { cells: [{ text: brief(key, 90), find: key }, "prefix"] };
   const isExact = key === prefix;
-  const note = value === "" ? "(empty)" : clip(value, isExact ? VALUE_SHOWN : PREVIEW_SHOWN);
-  return { cells: [{ text: isExact ? key : brief(key, 90), note, kind: "code", find: !isExact && key }, detail] };
+  const max = !isExact ? PREVIEW_SHOWN : showsWholeValue ? Infinity : VALUE_SHOWN;
+  const note = value === "" ? "(empty)" : clip(value, max);
+  return { cells: [{ text: brief(key, isExact ? Infinity : 90), note, kind: "code", find: !isExact && key }, detail] };
 }
 
 // The node lists keys percent-encoded. A key that is not UTF-8 stays so.
@@ -30,68 +39,88 @@ function decodeKey(encoded) {
 
 async function readNodeKeys(prefix) {
   const keys = await requestJson(`kv?${new URLSearchParams({ prefix, limit: KEYS_SHOWN + 1 })}`);
-  const rows = keys
-    .slice(0, KEYS_SHOWN)
-    .map(async (key) =>
-      keyRow(
-        decodeKey(key),
-        await orMissing(request(`get?key=${key}`), "(no plain value: a Redis collection, or just deleted)"),
-        prefix,
-      ),
-    );
-  return { rows: await Promise.all(rows), isCut: keys.length > KEYS_SHOWN };
+  const entries = keys.slice(0, KEYS_SHOWN).map(async (key) => ({
+    key: decodeKey(key),
+    value: await orMissing(request(`get?key=${key}`), "(no plain value: a Redis collection, or just deleted)"),
+  }));
+  return { entries: await Promise.all(entries), isCut: keys.length > KEYS_SHOWN };
 }
 
-async function readCellKey(key, prefix) {
+// Browsers remove the segments "." and ".." from a path, even if they are percent-encoded.
+const isDotSegment = (key) => key === "." || key === "..";
+
+// Returns the name of a lock's holder, or its ID. A denied request is not repeated, for the same reason as in `load`.
+async function readSessionName(id) {
+  try {
+    const [session] = isDenied(errors.session) ? [] : await requestJson(`v1/session/info/${id}?stale`);
+    if (session) return sessionName(session);
+  } catch (error) {
+    errors.session = error;
+  }
+  return `session ${id}`;
+}
+
+async function readCellKey(key) {
+  if (isDotSegment(key)) return { key, value: "(a browser cannot request this key: use curl --path-as-is)" };
   const [record] = await orMissing(requestJson(`v1/kv/${encodeURIComponent(key)}?stale`), []);
-  if (!record) return keyRow(key, "(just deleted)", prefix);
+  if (!record) return { key, value: "(just deleted)" };
   const value = new TextDecoder().decode(Uint8Array.from(atob(record.Value ?? ""), (byte) => byte.charCodeAt(0)));
-  if (!record.Session) return keyRow(key, value, prefix);
-  const [session] = await requestJson(`v1/session/info/${record.Session}?stale`).catch(() => []);
-  const note = `by ${session ? sessionName(session) : `session ${record.Session}`}`;
-  return keyRow(key, value, prefix, { text: "locked", kind: "unknown", note });
+  if (!record.Session) return { key, value };
+  return { key, value, detail: { text: "locked", kind: "unknown", note: `by ${await readSessionName(record.Session)}` } };
 }
 
 // Lists one level of the cell's keys, where a slash separates the levels.
 async function readCellKeys(prefix) {
-  const names = await orMissing(requestJson(`v1/kv/${encodeURIComponent(prefix)}?keys&separator=/&stale`), []);
+  const path = isDotSegment(prefix) ? "" : encodeURIComponent(prefix);
+  const names = await orMissing(requestJson(`v1/kv/${path}?keys&separator=/&stale`), []);
   const keys = names.filter((key) => key.startsWith(prefix));
-  const rows = keys
-    .slice(0, KEYS_SHOWN)
-    .map((key) =>
-      key.endsWith("/") && key !== prefix
-        ? { cells: [{ text: brief(key, 90), find: key }, "prefix"] }
-        : readCellKey(key, prefix),
-    );
-  return { rows: await Promise.all(rows), isCut: keys.length > KEYS_SHOWN };
+  const entries = keys.slice(0, KEYS_SHOWN).map((key) => (key.endsWith("/") && key !== prefix ? { key } : readCellKey(key)));
+  return { entries: await Promise.all(entries), isCut: keys.length > KEYS_SHOWN };
 }
 
+// Starts or repeats the lookup of the search text. The former entries stay visible until the response arrives.
 async function lookUp(id) {
   // A slow response changes only its own lookup, which a later search has replaced by then.
-  const lookup = (lookups[id] = { prefix: query });
+  const lookup = (lookups[id] ??= { prefix: query });
+  if (lookup.isRunning) return;
+  lookup.isRunning = true;
+  const began = performance.now();
   try {
-    Object.assign(lookup, await (id === "node-keys" ? readNodeKeys : readCellKeys)(query), { at: new Date() });
+    const found = await (id === "node-keys" ? readNodeKeys : readCellKeys)(lookup.prefix);
+    Object.assign(lookup, found, { at: new Date(), error: undefined });
   } catch (error) {
     lookup.error = error;
+    // If the server has gone, this card keeps its last state like all others.
+    if (error.status) delete lookup.entries;
   }
+  const now = performance.now();
+  const pause = Math.max(LOOKUP_PAUSE_MS, LOOKUP_PAUSE_FACTOR * (now - began));
+  // A denied lookup is repeated only on request, for the same reason as in `load`.
+  lookup.dueAt = isDenied(lookup.error) ? Infinity : now + pause;
+  lookup.isRunning = false;
   render();
 }
 
+// Makes the open lookups due at once. The keys may change while the server does not answer, however long their pause is.
+function expireLookups() {
+  for (const lookup of Object.values(lookups)) if (!isDenied(lookup.error)) lookup.dueAt = 0;
+}
+
 function showLookup(id, warning) {
-  const { prefix, rows, isCut, error, at } = lookups[id];
-  fillTable(id, rows ?? []);
-  const result = () =>
-    isCut
-      ? `These are the first ${KEYS_SHOWN} keys. Type more of the key to see others.`
-      : rows.length
-        ? ""
-        : `No readable key ${prefix ? `begins with “${brief(prefix)}”` : "exists"} in this store.`;
-  const note = error
-    ? `The keys are not visible. ${error.message}`
-    : rows
-      ? joined([result(), `Read at ${at.toLocaleTimeString()}.`, warning], " ")
-      : "Reading…";
-  setText($(`${id}-note`), note);
+  const lookup = lookups[id];
+  const { prefix, entries, isCut, error, at, showsWholeValue } = lookup;
+  fillTable(id, entries?.map((entry) => keyRow(entry, lookup)) ?? []);
+  const length = entries?.find(({ key }) => key === prefix)?.value?.length ?? 0;
+  const isValueCut = length > VALUE_SHOWN && !showsWholeValue;
+  $(`${id}-whole`).hidden = !isValueCut;
+  const notes = [
+    error && `The keys ${entries ? "may have changed" : "are not visible"}. ${error.message}`,
+    isValueCut && `The value is cut at ${number(VALUE_SHOWN)} of ${number(length)} characters.`,
+    entries && isCut && `These are the first ${KEYS_SHOWN} keys. Type more of the key to see others.`,
+    entries?.length === 0 && `No readable key ${prefix ? `begins with “${brief(prefix)}”` : "exists"} in this store.`,
+    entries && joined([`Read at ${at.toLocaleTimeString()}.`, warning], " "),
+  ];
+  setText($(`${id}-note`), joined(notes, " ") || "Reading…");
 }
 
 function showLatestKeys() {
@@ -99,7 +128,7 @@ function showLatestKeys() {
   const latest = store?.latest.slice(0, 5) ?? [];
   fillTable(
     "node-keys",
-    latest.map(({ key, value, at_ms: at }) => keyRow(key, value ?? "(no plain value)", null, ago(now - at))),
+    latest.map(({ key, value, at_ms: at }) => keyRow({ key, value: value ?? "(no plain value)", detail: ago(now - at) })),
   );
   setText(
     $("node-keys-note"),
@@ -122,7 +151,8 @@ function showKeys() {
   ]) {
     $(`${id}-card`).hidden = !exists;
     if (lookups[id]?.prefix !== query) delete lookups[id];
-    if (exists && query && !lookups[id]) lookUp(id);
+    if (lookups[id] ? performance.now() >= lookups[id].dueAt : exists && query) lookUp(id);
+    if (!lookups[id]) $(`${id}-whole`).hidden = true;
   }
   $("node-keys-read").hidden = !lookups["node-keys"];
   if (lookups["node-keys"]) showLookup("node-keys");

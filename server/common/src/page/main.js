@@ -23,7 +23,7 @@ function render() {
   document.body.classList.toggle("stale", !!errors.probe);
   document.querySelector("main").hidden = !answeredAt;
   // The cards keep the last state that the server has reported.
-  if (errors.probe) return;
+  if (errors.probe) return expireLookups();
   document.body.classList.toggle("searching", query !== "");
   for (const show of [showFailing, showMembers, showServices, showCell, showLocks, showRedis, showKeys, showGossip])
     show();
@@ -56,6 +56,7 @@ $("token-field").addEventListener("submit", (event) => event.preventDefault());
 $("token").addEventListener("change", () => {
   setCellToken($("token").value);
   $("token").value = "";
+  if (lookups["cell-keys"]) lookUp("cell-keys");
   render();
 });
 addEventListener("hashchange", () => {
@@ -63,9 +64,10 @@ addEventListener("hashchange", () => {
   scrollTo(0, 0);
 });
 for (const button of document.querySelectorAll("button")) {
-  const id = button.id.slice(0, -"-more".length);
+  const [, id, action] = button.id.match(/(.*)-(.*)/);
   button.addEventListener("click", () => {
-    if (button.id.endsWith("-read")) lookUp(id);
+    if (action === "read") lookUp(id);
+    else if (action === "whole") lookups[id].showsWholeValue = true;
     else limits[id] = (limits[id] ?? ROWS_AT_FIRST) + ROWS_PER_CLICK;
     render();
   });

@@ -33,11 +33,21 @@ function size(bytes) {
   return `${(bytes / 1024 ** step).toFixed(step && bytes % 1024 ** step ? 1 : 0)} ${["B", "KiB", "MiB", "GiB"][step]}`;
 }
 
+// Browsers collapse blanks, and drop them at both ends of a text. Only a single blank between words is safe.
+const HIDDEN_BLANKS = /^ +| +$| {2,}/g;
+const UNUSUAL_BLANKS = /[^\S ]|[\u00ad\u200b\u2060]/g;
+
+// Marks the blanks of a name or a key that a reader could not see, so that "a b" and "a  b " look different.
+const withVisibleBlanks = (name) =>
+  name.replace(HIDDEN_BLANKS, (blanks) => "␣".repeat(blanks.length)).replace(UNUSUAL_BLANKS, escapeCharacter);
+
 // Shortens a name or a key in the middle, because most of them differ at one of their ends.
 function brief(name, max = 60) {
   const letters = [...name];
   const end = Math.floor(max * 0.4);
-  return letters.length > max ? `${letters.slice(0, max - end - 1).join("")}…${letters.slice(-end).join("")}` : name;
+  return withVisibleBlanks(
+    letters.length > max ? `${letters.slice(0, max - end - 1).join("")}…${letters.slice(-end).join("")}` : name,
+  );
 }
 
 const clip = (text, max) => (text.length > max ? `${text.slice(0, max)}…` : text);
@@ -45,7 +55,8 @@ const clip = (text, max) => (text.length > max ? `${text.slice(0, max)}…` : te
 // Escapes control characters, and marks that are invisible or change the direction of text. Two different names could
 // otherwise look the same.
 const CONTROLS = /[\u0000-\u001f\u007f-\u009f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/g;
-const escaped = (text) => text.replace(CONTROLS, (mark) => `\\u{${mark.codePointAt(0).toString(16)}}`);
+const escapeCharacter = (character) => `\\u{${character.codePointAt(0).toString(16)}}`;
+const escaped = (text) => text.replace(CONTROLS, escapeCharacter);
 
 function setText(element, text, keepsLines) {
   const shown = keepsLines ? text.replaceAll("\t", "  ").split(/\r?\n/).map(escaped).join("\n") : escaped(text);
