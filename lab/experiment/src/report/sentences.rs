@@ -6,7 +6,7 @@ use super::grid::{Section, sections};
 use super::short::short;
 use super::{Header, Results};
 use crate::metrics::Overlay;
-use crate::summary::GroupSummary;
+use crate::summary::{GroupSummary, Statistics};
 use crate::topology;
 
 /// A question that a reader has about the results, with the sentences that answer it.
@@ -36,12 +36,13 @@ pub(super) fn prefix(results: &Results, section: &Section<'_>) -> String {
     format!("{}: ", topology::short_title(*topology, *nodes as usize))
 }
 
-/// Describes the largest network of each topology. Every figure is a field of the summary, or a sum of fields.
+/// Describes the largest network of each topology. Times and counts come from the summary, except for the median of
+/// the copies.
 pub(super) fn of(results: &Results) -> Vec<Answer> {
     let answer = |section: &Section<'_>| {
         // The reverse order of the table puts `matching` first.
         let modes = section.groups.iter().rev().map(|group| {
-            sentence(group, &results.header) + &window_sentence(group, results).unwrap_or_default()
+            sentence(group, results) + &window_sentence(group, results).unwrap_or_default()
         });
         let sentences = modes.chain(super::world::sentence(&section.groups)).collect();
         Answer { heading: prefix(results, section) + "How fast is each mode?", sentences }
@@ -73,7 +74,8 @@ pub(super) fn has_churn(header: &Header) -> bool {
 }
 
 /// Describes one mode: how it forwards, whom it reached, how fast, and with how many copies in that time.
-fn sentence(group: &GroupSummary, header: &Header) -> String {
+fn sentence(group: &GroupSummary, results: &Results) -> String {
+    let header = &results.header;
     let mode = format!("{} ({}, {})", group.mode, recipients(group), timing(group, header));
     if group.median.is_none() {
         return format!("{mode} reached nobody.");
@@ -82,14 +84,25 @@ fn sentence(group: &GroupSummary, header: &Header) -> String {
     let kind = if has_churn(header) || group.delivery.messages == 1 { "" } else { " (median)" };
     let time = time_ms(group, header).map(|ms| format!(" in {} ms{kind}", short(ms)));
     // Under churn, convergence includes restarted nodes, so its copies cover a longer time than the sentence names.
-    let copies = group.copies_until_convergence.filter(|_| !has_churn(header));
-    let copies = copies.map(|copies| format!(" with {} copies until then", short(copies.round())));
+    let copies = median_copies(group, results).filter(|_| !has_churn(header));
+    let copies =
+        copies.map(|copies| format!(" with {} copies{kind} until then", short(copies.round())));
     format!(
         "{mode} reached {}{}{}.",
         whom(group, has_deaths),
         time.unwrap_or_default(),
         copies.unwrap_or_default()
     )
+}
+
+/// Median number of copies until the last receipt.
+///
+/// The sentence pairs this number with the median time. The summary's mean would not suit that time, because a few slow
+/// messages can multiply the mean.
+fn median_copies(group: &GroupSummary, results: &Results) -> Option<f64> {
+    let runs = results.runs.iter().filter(|run| group.sums_up(run));
+    let copies = runs.filter_map(|run| run.copies_until_convergence).map(|copies| copies as f64);
+    copies.collect::<Statistics>().median()
 }
 
 /// Describes the copies in the window. They have their own sentence, because the window can end long before or after
@@ -99,8 +112,9 @@ fn window_sentence(group: &GroupSummary, results: &Results) -> Option<String> {
     let between = group.delivery.region_copies;
     let between =
         between.map(|copies| format!(", {} of them between regions", short(copies.round())));
+    let kind = if group.delivery.messages == 1 { "" } else { " (mean)" };
     Some(format!(
-        " In the window of {window_ms} ms, it sent {} copies{}.",
+        " In the window of {window_ms} ms, it sent {} copies{kind}{}.",
         short(copies(group)?.round()),
         between.unwrap_or_default()
     ))
@@ -147,6 +161,7 @@ mod tests {
     use super::super::tests::results;
     use super::*;
     use crate::conditions::Conditions;
+    use crate::metrics::RunFigures;
 
     /// Sentences about the hypercube.
     fn last(results: &Results) -> String {
@@ -167,14 +182,14 @@ mod tests {
         assert_eq!(
             of(&results)[0].sentences,
             [
-                "matching (along the links, at once) reached all 16 in 1.52 ms (median) with 19 copies until then. \
-                 In the window of 4000 ms, it sent 20 copies.",
-                "classic (to random members, at ticks) reached all 16 in 1220 ms (median) with 72 copies until then. \
-                 In the window of 4000 ms, it sent 292 copies.",
-                "thesis-matching (along the links, at ticks) reached all 16 in 1372 ms (median) with 80 copies until then. \
-                 In the window of 4000 ms, it sent 321 copies.",
-                "thesis-classic (to random members, at ticks) reached all 16 in 1068 ms (median) with 2848 copies until then. \
-                 In the window of 4000 ms, it sent 11.4k copies."
+                "matching (along the links, at once) reached all 16 in 1.52 ms (median) with 19 copies (median) until then. \
+                 In the window of 4000 ms, it sent 20 copies (mean).",
+                "classic (to random members, at ticks) reached all 16 in 1220 ms (median) with 72 copies (median) until then. \
+                 In the window of 4000 ms, it sent 292 copies (mean).",
+                "thesis-matching (along the links, at ticks) reached all 16 in 1372 ms (median) with 80 copies (median) until then. \
+                 In the window of 4000 ms, it sent 321 copies (mean).",
+                "thesis-classic (to random members, at ticks) reached all 16 in 1068 ms (median) with 2848 copies (median) until then. \
+                 In the window of 4000 ms, it sent 11.4k copies (mean)."
             ]
         );
         let mut larger = results.summary.clone();
@@ -189,7 +204,7 @@ mod tests {
         let classic = results.summary.iter_mut().rev().nth(1).unwrap();
         (classic.delivery.atomic_rate, classic.delivery.reliability) = (0.5, 0.999_99);
         assert!(last(&results).contains(
-            " at ticks) reached 99.9 % of 16 in 1220 ms (median) with 72 copies until then. "
+            " at ticks) reached 99.9 % of 16 in 1220 ms (median) with 72 copies (median) until then. "
         ));
         results.header.conditions =
             Some(Conditions { kill: "1".parse().ok(), ..Conditions::default() });
@@ -220,9 +235,21 @@ mod tests {
     }
 
     #[test]
+    fn one_slow_message_does_not_raise_the_copies_beside_the_median_time() {
+        let mut results = results();
+        let group = results.summary.last().unwrap().clone();
+        let run = results.runs.iter().find(|run| group.sums_up(run)).unwrap().clone();
+        let with_copies =
+            |copies| RunFigures { copies_until_convergence: Some(copies), ..run.clone() };
+        results.runs = [100, 111, 1_118].map(with_copies).to_vec();
+        let told = last(&results);
+        assert!(told.contains(" ms (median) with 111 copies (median) until then. "), "{told}");
+    }
+
+    #[test]
     fn repairs_are_copies_too() {
         let mut results = results();
         results.summary.last_mut().unwrap().delivery.repair_copies = Some(5.0);
-        assert!(last(&results).contains(" it sent 25 copies. "), "{}", last(&results));
+        assert!(last(&results).contains(" it sent 25 copies (mean). "), "{}", last(&results));
     }
 }
