@@ -1,4 +1,4 @@
-//! The result of a comparison on one screen: the table, and the verdict on one pair of rows for each effect.
+//! The result of a comparison on one screen: the table, the verdict on the default, and one verdict for each effect.
 
 use kv_config::table::{HEIGHT, WIDTH};
 
@@ -8,14 +8,28 @@ use crate::prose::wrap;
 use crate::summary::estimate::ROUNDING;
 
 /// Maximum number of verdicts below the table.
-const VERDICTS_MAX: usize = 5;
+const VERDICTS_MAX: usize = 6;
+/// The effects whose verdicts give way if the screen is full, in that order. After a failure, repair matters more.
+const DISPENSABLE: [Effect; 2] = [Effect::AtOnce, Effect::Pruning];
 /// Number of lines that a standard terminal has above the page's path and the next prompt.
 const LINES_MAX: usize = HEIGHT - 2;
 
 impl Comparison {
     /// Returns the table and the main verdicts for a terminal of this many columns.
     pub(crate) fn to_brief_text(&self, width: usize) -> String {
-        let verdicts = self.main_gains().into_iter().map(verdict);
+        let mut gains = self.main_gains();
+        for effect in DISPENSABLE {
+            if gains.len() > VERDICTS_MAX || self.lay_out(&gains, width).lines().count() > LINES_MAX
+            {
+                gains.retain(|gain| gain.effect != effect);
+            }
+        }
+        self.lay_out(&gains, width)
+    }
+
+    /// Returns the table with the verdicts on these pairs. Blank lines separate the parts if the screen has room.
+    fn lay_out(&self, gains: &[&Gain], width: usize) -> String {
+        let verdicts = gains.iter().copied().map(verdict);
         let parts = [
             wrap(&self.caption(), width),
             format!("{}\n", self.sheet().to_text(width).trim_end()),
@@ -41,21 +55,16 @@ impl Comparison {
         )
     }
 
-    /// Selects one pair for each effect, whatever its result. If all rows were measured, the pairs lead step by step
-    /// from classic gossip to relays and paths.
+    /// Selects the pair of the default and classic gossip, and then one pair for each effect, whatever its result. If all
+    /// rows were measured, the further pairs lead step by step from classic gossip to relays and paths.
     fn main_gains(&self) -> Vec<&Gain> {
+        let default = self.gains.iter().find(|gain| gain.is_default_against_classic());
         let effects = self.gains.chunk_by(|a, b| a.effect == b.effect);
-        let mut gains: Vec<&Gain> = effects
-            .filter_map(|pairs| match pairs[0].effect {
-                Effect::Matching => pairs.first(),
-                _ => pairs.last(),
-            })
-            .collect();
-        // Repair is the sixth effect, and after a failure it matters more than the timing.
-        if gains.len() > VERDICTS_MAX {
-            gains.retain(|gain| gain.effect != Effect::AtOnce);
-        }
-        gains
+        let steps = effects.filter_map(|pairs| match pairs[0].effect {
+            Effect::Matching => pairs.first(),
+            _ => pairs.last().filter(|gain| !gain.is_default_against_classic()),
+        });
+        default.into_iter().chain(steps).collect()
     }
 
     /// Returns the legend's warnings in short, because the table would mislead without them.
@@ -83,6 +92,9 @@ fn verdict(gain: &Gain) -> String {
         Effect::AtOnce => format!("At once vs at ticks, to {}", gain.after.targets()),
         Effect::Pruning => "Pruning vs no pruning".to_owned(),
         Effect::Repair => "Repair vs pruning alone".to_owned(),
+        Effect::Relays if gain.is_default_against_classic() => {
+            "Default relays vs classic gossip".to_owned()
+        }
         Effect::Relays => format!("Relays vs {}", gain.rival()),
         Effect::Paths => format!("Paths vs {}", gain.rival()),
     };

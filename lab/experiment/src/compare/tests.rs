@@ -51,7 +51,7 @@ fn check_brief_text(comparison: &Comparison, phrases: &[&str]) {
     assert!(text.lines().count() <= 22, "{text}");
     assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
     assert!(text.contains(comparison.sheet().to_text(80).trim_end()), "{text}");
-    assert!(text.matches(" vs ").count() <= 5, "{text}");
+    assert!(text.matches(" vs ").count() <= 6, "{text}");
     for phrase in phrases {
         assert!(text.replace('\n', " ").contains(phrase), "{phrase}\n{text}");
     }
@@ -147,6 +147,7 @@ fn on_a_hypercube_each_effect_gains_what_it_should() {
     check_brief_text(
         &comparison,
         &[
+            "Default relays vs classic gossip: ",
             "Neighbours vs random members, at ticks: ",
             "At once vs at ticks, to neighbours: 87 % less time, equal crossings.",
             "88 % fewer crossings. Relays vs neighbours with pruning: ",

@@ -388,6 +388,11 @@ impl Gain {
         }
     }
 
+    /// Returns whether this pair compares what a node does without any settings with classic gossip.
+    pub(crate) const fn is_default_against_classic(&self) -> bool {
+        matches!((self.before, self.after), (Row::MembersTicks, Row::Relays))
+    }
+
     /// Returns whether the difference in the reached nodes is worth a statement: the runs show it, or it is too large
     /// for a comparison of the other figures.
     pub(crate) fn differs_in_reach(&self) -> bool {

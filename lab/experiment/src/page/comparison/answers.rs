@@ -10,13 +10,16 @@ use crate::markup::escaped;
 use crate::metrics::Runtime;
 use crate::topology::Topology;
 
-/// Renders the top of the page: the verdicts on matching, relays and paths, and bars for the rows that users can choose.
+/// Renders the top of the page: the verdicts on the default, matching, relays and paths, and bars for the rows that users can choose.
 pub(super) fn overview(comparison: &Comparison) -> String {
     let gains = || comparison.gains.iter();
     let first = gains().find(|gain| !gain.after.uses_relays());
-    let relays = gains().rfind(|gain| gain.effect == Effect::Relays);
+    let default = gains().find(|gain| gain.is_default_against_classic());
+    let relays =
+        gains().rfind(|gain| gain.effect == Effect::Relays && !gain.is_default_against_classic());
     let paths = gains().find(|gain| gain.effect == Effect::Paths);
-    let mut verdicts: String = [first, relays, paths].into_iter().flatten().map(headline).collect();
+    let mut verdicts: String =
+        [default, first, relays, paths].into_iter().flatten().map(headline).collect();
     verdicts.extend(comparison.omission_remark().map(|text| format!("<p>{text}</p>\n")));
     let is_shown = |row: Row| {
         first.is_none_or(|gain| row == gain.before || row == gain.after) || row.learns_routes()
@@ -49,6 +52,9 @@ pub(super) fn overview(comparison: &Comparison) -> String {
 /// States the verdicts on one pair of rows.
 fn headline(gain: &Gain) -> String {
     let subject = match gain.effect {
+        Effect::Relays if gain.is_default_against_classic() => {
+            "The default relays instead of classic gossip".to_owned()
+        }
         Effect::Relays => format!("The default relays instead of {}", gain.rival()),
         Effect::Paths => {
             "Paths, with <code>--follow-paths</code>, instead of the default relays".to_owned()

@@ -175,6 +175,8 @@ fn the_short_answers_keep_gains_losses_and_overlaps_apart() {
     };
     mixed.gains = [(Row::MembersTicks, 11.0), (Row::Pruned, 90.0)].map(relays).to_vec();
     for line in [
+        "<p>The default relays instead of classic gossip: <b class=\"matching\">50&nbsp;% less load",
+        "<p>The default relays instead of neighbours with pruning: ",
         ">89&nbsp;% less</b> (by 89 ± 5 ms) against random members at ticks.",
         ">10&nbsp;% less</b> (by 10 ± 5 ms) against neighbours with pruning.",
     ] {
