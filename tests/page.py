@@ -19,6 +19,8 @@ from selenium.webdriver.support.ui import Select, WebDriverWait
 
 # No wait is longer; none takes this long when all is well.
 TIMEOUT_S = 60
+# The delay that the replay must show, by the folder into which page.sh writes the experiment.
+RECORDED_DELAYS = {"undelayed": "none", "own-delays": "of the file"}
 QUIET = ["quic", "background-networking", "component-update", "sync", "gpu", "dev-shm-usage"]
 
 
@@ -223,6 +225,53 @@ def check_time(page):
     page.until("at the end", lambda: set(page.figures("informed").values()) == {16})
 
 
+def check_steps(page):
+    """Each step changes what the panels show, also across the silent seconds after a death, until the run is over."""
+    address = page.link()
+    run = Page(page.browser, address.split("#")[0] + "#nodes=4&do=write.1@0,kill.2@3000")
+    run.one("#time").send_keys(Keys.HOME)
+    step_once = """
+        const frames = async (count) => { while (count--) await new Promise(requestAnimationFrame); };
+        const texts = () => [...document.querySelectorAll(".state, #outcome")].map((it) => it.textContent);
+        const shown = () => JSON.stringify([texts(), page.panels.map(({ film }) => film.mournersOf(1))]);
+        await frames(1);
+        const before = shown();
+        $("step").click();
+        for (let waited = 0; waited < 300 && shown() === before; waited += 1) await frames(1);
+        return shown() !== before;"""
+    while "all know" not in run.outcome():
+        assert page.browser.execute_script(step_once), f"a step has changed nothing: {run.outcome()}"
+    Page(page.browser, address)
+
+
+def check_cut_without_link(page):
+    """A cut between the two ends of a bus is drawn, and the page explains why messages pass a cut."""
+    address = page.link()
+    red_dots_between_the_ends = """
+        const { ground, scale } = page.panels[0];
+        const { points } = page.scene.places;
+        const [x, y] = [0, 1].map((axis) => ((points[0][axis] + points.at(-1)[axis]) / 2) * scale * devicePixelRatio);
+        const { data } = ground.getImageData(x - 8, y - 2, 16, 4);
+        return data.filter((red, i) => i % 4 === 0 && data[i + 3] > 100 && red > data[i + 1] + 80 && red > data[i + 2] + 80).length;"""
+    bus = Page(page.browser, address.split("#")[0] + "#topology=bus&do=cut.1.16@0,cut.8.9@0,write.1@0")
+    assert "told all 16" in bus.end()
+    assert page.browser.execute_script(red_dots_between_the_ends) > 0, "the cut is not drawn"
+    assert "any member can reach any other" in bus.one("#stage").text
+    Page(page.browser, address)
+
+
+def check_adjusted_settings(page):
+    """If one setting forces another one to change, the page says so."""
+    Select(page.one("#topology")).select_by_value("full")
+    Select(page.one("#nodes")).select_by_value("128")
+    assert "at most 64 members, so the network is now a hypercube" in page.one("#stage").text
+    Select(page.one("#topology")).select_by_value("full")
+    assert "so there are now 64" in page.one("#adjusted").text
+    Select(page.one("#nodes")).select_by_value("16")
+    assert page.one("#adjusted").text == ""
+    Select(page.one("#topology")).select_by_value("hypercube")
+
+
 def check_keyboard(page):
     page.browser.execute_script("arguments[0].focus()", page.view(1))
     page.press(Keys.ARROW_RIGHT, Keys.ARROW_RIGHT)
@@ -295,11 +344,12 @@ def check_menu_in_window(page):
 
 def check_mine(page):
     page.one("#mine summary").click()
-    for name, value in (("nodes", "8"), ("loss", "0")):
+    for name, value in (("nodes", "8"), ("loss", "0.7")):
         page.one(f"#mine input[name={name}]").clear()
         page.one(f"#mine input[name={name}]").send_keys(value)
     page.one("#mine-form button").click()
-    page.until("figures come", lambda: "Medians" in page.one("#mine-state").text)
+    page.until("the runs end", lambda: re.search("Medians|cannot", page.one("#mine-state").text))
+    assert "Medians" in page.one("#mine-state").text, page.one("#mine-state").text
     rows = [[cell.text for cell in row.find_elements(By.CSS_SELECTOR, "td")] for row in page.all("#mine-table tbody tr")]
     assert len(rows) == 2 and all(cell and cell != "some never" for row in rows for cell in row), rows
 
@@ -346,6 +396,18 @@ def check_recorded(page):
     page.end()
 
 
+def check_link_to_recording(page):
+    """A copied link opens the chosen recording, whose settings show the delay of the experiment."""
+    recorded = Select(page.one("#recorded"))
+    recorded.select_by_index(len(recorded.options) - 2)
+    chosen = recorded.first_selected_option.text
+    page.one("#share").click()
+    again = Page(page.browser, page.link())
+    assert Select(again.one("#recorded")).first_selected_option.text == chosen, again.link()
+    if delay := RECORDED_DELAYS.get(again.link().split("/")[-2]):
+        assert Select(again.one("#delay")).first_selected_option.text == delay
+
+
 def check_loads_nothing(page):
     messages = [json.loads(entry["message"])["message"] for entry in page.browser.get_log("performance")]
     asked = [message["params"] for message in messages if message["method"] == "Network.requestWillBeSent"]
@@ -367,7 +429,10 @@ PLAY = [
     check_change_of_the_past,
     check_nonsense,
     check_time,
+    check_steps,
+    check_cut_without_link,
     check_keyboard,
+    check_adjusted_settings,
     check_networks,
     check_guide,
     check_mine,
@@ -404,6 +469,8 @@ def drive_comparison(path):
             browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", metrics)
             browser.get(path.resolve().as_uri())
             check_first_screen(browser, "#overview > p", "#overview .panel")
+            headline = browser.find_element(By.CSS_SELECTOR, "#overview > p").text
+            assert headline.startswith("The default relays instead of classic gossip: "), headline
             answers = browser.find_element(By.ID, "answers").text
             for question in ("What does matching gain?", "What does forwarding at once gain?", "How sure is that?"):
                 assert question in answers, answers
@@ -455,4 +522,4 @@ if __name__ == "__main__":
         elif 'id="verdicts"' in report.read_text():
             drive_suite(report)
         else:
-            drive(report, [check_recorded, check_loads_nothing])
+            drive(report, [check_recorded, check_link_to_recording, check_loads_nothing])

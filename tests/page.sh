@@ -46,6 +46,10 @@ if [ "${#pages[@]}" = 0 ]; then
     printf 'Graz Wien\nWien Linz\nLinz Graz\nWien Győr\n' >"$work/cities"
     experiment "$work/death" "${simulated[@]}" --modes thesis-matching,matching --topology "file:$work/cities" \
         --kill 1 --loss 10% --warm 3 --messages 2 --repeat 1
+    brief=(--runtime sim --modes classic,matching --repeat 1 --messages 1)
+    experiment "$work/undelayed" "${brief[@]}" --dim 2 --delay none
+    printf 'Graz Wien 3ms\nWien Linz 7ms\nLinz Graz 9ms\n' >"$work/delays"
+    experiment "$work/own-delays" "${brief[@]}" --topology "file:$work/delays" --delay file
     experiment "$work/suite" --suite thesis --dim 2,3 --repeat 3
     compare "$work/compared"
     printf 'Graz <b>Wien\n<b>Wien Linz\nLinz Graz\nLinz %s\n' "$(printf 'W%.0s' {1..60})" >"$work/names"

@@ -32,6 +32,9 @@ function showLegend() {
   );
 }
 
+/** The largest offered number of members that can all be neighbours of each other. */
+const FULL_MAX = 64;
+
 const CHOICES = {
   nodes: [[8, 8], [16, 16], [32, 32], [64, 64], [128, 128], [256, 256], [1024, 1024]],
   delay: [["none", "none"], ["uniform:1", "1 ms"], ["uniform:10", "10 ms"], ["uniform:50", "50 ms"], ["thesis", "25 and 250 ms"], ["regions", "of the world"]],
@@ -67,14 +70,40 @@ function change(event) {
     return;
   }
   const plan = { ...anew(), [id]: value };
-  if (id === "topology") {
-    Object.assign(plan, value === "map" ? { topology: "auto", delay: "regions", nodes: plan.nodes > 256 ? "64" : plan.nodes } : {});
-    if (value !== "map" && plan.delay === "regions") plan.delay = USUAL.delay;
-    if (value === "full" && plan.nodes > 64) plan.nodes = "64";
-    if (value === "hypercube" && !Number.isInteger(Math.log2(plan.nodes))) plan.nodes = USUAL.nodes;
-  }
-  if (id === "nodes" && plan.topology === "full" && value > 64) plan.topology = "hypercube";
+  const adjustments = id === "topology" ? fitToTopology(plan) : id === "nodes" ? fitToMembers(plan) : [];
   openNext(plan);
+  $("adjusted").textContent = adjustments.join(" ");
+}
+
+/** Changes the settings that do not suit the chosen network. Returns a sentence for each change. */
+function fitToTopology(plan) {
+  const adjustments = [];
+  const adjust = (name, value, sentence) => {
+    plan[name] = value;
+    adjustments.push(sentence);
+  };
+  if (plan.topology === "map") {
+    Object.assign(plan, { topology: "auto", delay: "regions" });
+    if (plan.nodes > 256) adjust("nodes", "64", "The map has no room for so many members, so there are now 64.");
+  } else if (plan.delay === "regions") {
+    adjust("delay", USUAL.delay, "The members have left their cities, so the delay is now 10 ms.");
+  }
+  if (plan.topology === "full" && plan.nodes > FULL_MAX) {
+    adjust("nodes", String(FULL_MAX), `“All with all” takes at most ${FULL_MAX} members, so there are now ${FULL_MAX}.`);
+  }
+  if (plan.topology === "hypercube" && !Number.isInteger(Math.log2(plan.nodes))) {
+    adjust("nodes", USUAL.nodes, `A hypercube needs a power of two, so there are now ${USUAL.nodes} members.`);
+  }
+  return adjustments;
+}
+
+/** Changes the network if it cannot have the chosen number of members. Returns a sentence for the change. */
+function fitToMembers(plan) {
+  const isListed = plan.topology.includes(".");
+  if (!isListed && !(plan.topology === "full" && plan.nodes > FULL_MAX)) return [];
+  plan.topology = "hypercube";
+  const reason = isListed ? `The listed links are for ${page.plan.nodes}` : `“All with all” takes at most ${FULL_MAX}`;
+  return [`${reason} members, so the network is now a hypercube.`];
 }
 
 async function share() {

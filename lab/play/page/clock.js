@@ -12,6 +12,8 @@ const WORDS_MS = 100;
 const [TIMEOUT_US, CUT_TIMEOUT_US] = [2e7, 4e6];
 /** Whether all is over is asked at multiples of this, so that an address ends alike on slow and fast machines. */
 const LOOK_US = 1e6;
+/** How far a step lets the clusters run ahead in its search for the next event. */
+const STEP_AHEAD_US = 1e4;
 
 const strip = new Strip();
 /** When the last frame was, and when words were last written. */
@@ -94,6 +96,7 @@ function frame(now) {
   requestAnimationFrame(frame);
   const passed = last.frame ? Math.min(0.1, (now - last.frame) / 1000) : 0;
   last.frame = now;
+  if (page.pendingSteps > 0 && page.isReady) continueStep();
   let { time } = page;
   if (page.isPlaying && page.isReady) {
     const start = sceneStart();
@@ -138,6 +141,7 @@ function redraw() {
 /** From where the clock stands. */
 function go(isPlaying) {
   page.isPlaying = isPlaying;
+  page.pendingSteps = 0;
   $("play").textContent = isPlaying ? "Pause" : "Play";
   redraw();
 }
@@ -148,16 +152,44 @@ function playOrPause() {
   go(!page.isPlaying);
 }
 
-/** To the next thing that can be seen. */
+/** Requests a step to the next visible change. Like Play, a step at the end goes back to the beginning. */
 function step() {
+  const pending = page.pendingSteps;
   go(false);
-  let next = null;
-  for (let tries = 0; next === null && tries < 100; tries += 1) {
-    const times = page.panels.map(({ film }) => film.nextAt()).filter((at) => at !== null);
-    if (times.length) next = Math.min(...times);
-    else if (!page.panels[0].stage || !simulate(page.reached + 10000)) return;
-  }
-  page.time = Math.max(next ?? page.time, sceneStart());
+  if (pending === 0 && page.isReady && isOver()) page.time = sceneStart();
+  else page.pendingSteps = pending + 1;
+}
+
+/** Returns a text that changes whenever the panels show other figures or members. Many events change neither. */
+function visibleState() {
+  const describe = ({ film }) => {
+    film.seek(page.time);
+    return [film.message, film.informed, film.copies, film.state, [...film.mourned.values()].map(({ size }) => size)];
+  };
+  return page.panels.map(describe).join(";");
+}
+
+/** Works on a pending step for one frame. The next change may be many seconds away, as after a death. */
+function continueStep() {
+  const ends = performance.now() + FRAME_MS;
+  const before = visibleState();
+  redraw();
+  do {
+    const next = Math.min(...page.panels.map(({ film }) => film.nextAt() ?? Infinity));
+    if (next <= page.reached) {
+      page.time = next;
+    } else if (page.panels[0].stage) {
+      page.time = Math.max(page.time, page.reached);
+      simulate(page.time + STEP_AHEAD_US, ends);
+    } else {
+      // The recording has no more events, but its last copies are still drawn.
+      page.time += LOOK_US;
+    }
+    if (visibleState() !== before || isOver()) {
+      page.pendingSteps -= 1;
+      return;
+    }
+  } while (performance.now() < ends);
 }
 
 /** As somebody moves the hand of the clock. */

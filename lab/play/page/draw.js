@@ -101,14 +101,18 @@ class Panel {
     pen.globalAlpha = 1;
   }
 
-  /** Links that are cut, in the place of the way that the message took along them before. */
+  /** Links and pairs of members that are cut, in the place of the way that the message took along them before. */
   drawCuts({ places: { points }, links, cuts }) {
-    if (cuts.isEmpty || links.length > 2 * LINKS_MAX) return;
+    if (cuts.isEmpty) return;
     const { ground: pen, film: { from } } = this;
     const [cut, way] = [new Path2D(), new Path2D()];
-    for (let i = 0; i < links.length; i += 2) {
+    const pairs = [...cuts.pairs];
+    for (let i = 0; i < links.length && links.length <= 2 * LINKS_MAX; i += 2) {
       const [a, b] = [links[i], links[i + 1]];
-      if (!cuts.has(a, b)) continue;
+      const isListed = (pair) => pair.includes(a) && pair.includes(b);
+      if (cuts.has(a, b) && !cuts.pairs.some(isListed)) pairs.push([a, b]);
+    }
+    for (const [a, b] of pairs) {
       join(cut, points[a], points[b]);
       if (from[a] === b || from[b] === a) join(way, points[a], points[b]);
     }

@@ -7,7 +7,8 @@ const [WRITTEN, KILLED, GIVEN_UP] = [1000, 11000, 131000];
 function listenToMine() {
   $("mine-form").addEventListener("submit", async (event) => {
     event.preventDefault();
-    const given = Object.fromEntries(new FormData(event.target));
+    // A field may hold "5.0" or "1e2", which the simulator does not read as whole numbers.
+    const given = Object.fromEntries([...new FormData(event.target)].map(([name, text]) => [name, Number(text)]));
     $("mine-form").querySelector("button").disabled = true;
     try {
       await runMine(given);
@@ -19,16 +20,18 @@ function listenToMine() {
 }
 
 async function runMine({ nodes, delay, loss, interval, fanout }) {
+  // The simulator takes six decimals, whereas 0.7 / 100 is 0.006999999999999999.
+  const share = (loss / 100).toFixed(6);
   const rows = [];
   for (const mode of MODES) {
     const runs = [];
     for (let seed = 1; seed <= RUNS_OF_EACH; seed += 1) {
-      const text = `seed=${seed}&nodes=${nodes}&topology=auto&delay=uniform:${delay}&loss=${loss / 100}&interval=${interval}`
+      const text = `seed=${seed}&nodes=${nodes}&topology=auto&delay=uniform:${delay}&loss=${share}&interval=${interval}`
         + `&fanout=${fanout}&do=write.1@${WRITTEN},kill.2@${KILLED}`;
       const tell = (part) => {
         $("mine-state").textContent = `${mode}, run ${seed} of ${RUNS_OF_EACH} … ${part}`;
       };
-      runs.push(await measure(new Stage(text, mode), mode, Number(nodes), tell));
+      runs.push(await measure(new Stage(text, mode), mode, nodes, tell));
     }
     rows.push([mode, runs]);
   }

@@ -57,5 +57,7 @@ function cutsAt(plan, time, last) {
   }
   const has = (a, b) =>
     pairs.has([String(a + 1), String(b + 1)].sort().join()) || parts.some((part) => part.has(a + 1) !== part.has(b + 1));
-  return { text, has, isEmpty: pairs.size + parts.length === 0 };
+  // Two members can be cut from each other even if no link joins them.
+  const ends = [...pairs].map((pair) => pair.split(",").map((member) => member - 1));
+  return { text, has, pairs: ends, isEmpty: pairs.size + parts.length === 0 };
 }

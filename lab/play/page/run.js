@@ -15,6 +15,8 @@ const page = {
   /** Milliseconds to which they were told to go: some may be there already. */
   asked: 0,
   isPlaying: true,
+  /** Number of presses of Step that have not been carried out yet. */
+  pendingSteps: 0,
   isReady: false,
   recorded: JSON.parse($("data").textContent),
   /** What brings back what was shown before, the latest last. */
@@ -41,7 +43,7 @@ function open(plan, time = 0) {
   if (plan.topology !== page.plan.topology || plan.nodes !== page.plan.nodes) names = null;
   Object.assign(page, { plan, isReady: false, isPicture: false });
   if (page.recorded) $("recorded").value = "live";
-  say(page.recorded ? "The same network runs here now. Click a member or a line to break it." : "");
+  say(page.recorded ? "A simulation with the settings below runs here now. Click a member or a line to break it." : "");
   show(MODES.map((mode, index) => new Panel(mode, new Film(Number(plan.nodes)), stages[index])));
   Object.assign(page, { time, reached: 0, asked: 0 });
   keepLink();
@@ -49,14 +51,16 @@ function open(plan, time = 0) {
 
 /** What the address says. */
 function openAddress() {
-  if (location.hash.length > 1) open(readPlan(location.hash));
+  const index = location.hash.match(/^#recorded=(\d+)$/)?.[1];
+  if (page.recorded?.networks[index]) replay(index);
+  else if (location.hash.length > 1) open(readPlan(location.hash));
   else if (page.recorded?.networks.length) replay(0);
   else open(readPlan(FIRST));
 }
 
 /** Shows what an experiment recorded on one of its networks. */
 function replay(index) {
-  const { title, plan, names: given, runs } = page.recorded.networks[index];
+  const { title, plan, names: given, runs, has_file_delays: hasFileDelays } = page.recorded.networks[index];
   page.panels.forEach(({ stage }) => stage?.close());
   names = given;
   page.plan = readPlan(plan);
@@ -67,11 +71,13 @@ function replay(index) {
   });
   page.plan.do = `write.${panels[0].film.scenes[0].writer + 1}@0`;
   show(panels);
+  // The plan has a substitute for such delays, which applies only once the network runs here.
+  if (hasFileDelays) $("delay").add(new Option("of the file", page.plan.delay, false, true));
   const reached = Math.max(...panels.map(({ film }) => film.end()));
   Object.assign(page, { time: 0, reached, isReady: true, isPicture: false });
   say(`Recorded: ${title}. Click a member or a line to break it: then the same network runs here.`);
   $("recorded").value = index;
-  history.replaceState(null, "", location.pathname + location.search);
+  history.replaceState(null, "", `#recorded=${index}`);
 }
 
 /** The line below the title; without words the usual ones. */
@@ -90,6 +96,7 @@ function hint(words) {
 function show(panels) {
   const chosen = page.panels[0]?.chosen ?? -1;
   page.panels = panels;
+  $("adjusted").textContent = "";
   $("panels").replaceChildren(...panels.map((panel) => panel.box));
   panels.forEach((panel) => {
     panel.chosen = chosen < panel.film.nodes ? chosen : -1;

@@ -124,6 +124,8 @@ struct RecordedNetwork {
     title: String,
     /// Parameters of the same network in a link, for clusters that run in the page.
     plan: String,
+    /// Whether the runs had the delays of a file, for which `plan` has only a substitute.
+    has_file_delays: bool,
     /// Names of nodes by index, except names of the form `Node` with the number.
     names: BTreeMap<usize, String>,
     runs: Vec<Recording>,
@@ -155,10 +157,16 @@ impl RecordedNetwork {
         Some(Self {
             title: section.title.clone(),
             plan: plan(figures, graph, &results.header),
+            has_file_delays: delay(&results.header) == Delay::File,
             names: names(graph, history),
             runs: runs.iter().map(recording).collect(),
         })
     }
+}
+
+/// Returns the delay that the experiment has added to datagrams.
+fn delay(header: &Header) -> Delay {
+    header.world.map(|world| world.delay).or(header.delay).unwrap_or(Delay::None)
 }
 
 /// Encodes the network and its parameters for a link, as far as links support them.
@@ -170,10 +178,10 @@ fn plan(figures: &RunFigures, graph: &Graph, header: &Header) -> String {
         }
         rule => rule.name().to_owned(),
     };
-    let delay = match header.world.map(|world| world.delay).or(header.delay) {
-        // Without any delay, all events would happen at once and be invisible.
-        None | Some(Delay::None | Delay::File) => "uniform:1".to_owned(),
-        Some(delay) => delay.to_string(),
+    let delay = match delay(header) {
+        // A link has no room for the delays of all pairs of nodes.
+        Delay::File => Delay::Uniform(1),
+        delay => delay,
     };
     let config = preset_config(figures.preset);
     let ms = |time: Option<core::time::Duration>| time.unwrap_or_default().as_millis();

@@ -80,11 +80,11 @@ fn the_link_to_the_simulator_has_the_same_network() {
         data_of(&page(&results, 1))["networks"][0]["plan"].as_str().unwrap().to_owned()
     };
     let numbers = "&interval=200&fanout=3&repeats=4&probe=1000";
-    let expected = format!("nodes=4&topology=ring&delay=uniform:1&loss=0{numbers}");
+    let expected = format!("nodes=4&topology=ring&delay=none&loss=0{numbers}");
     assert_eq!(plan(Topology::Ring, 0), expected);
     let drawn = plan(Topology::RandomRegular(3), 100_000);
     let links = "1.2_1.3_1.4_2.3_2.4_3.4";
-    assert_eq!(drawn, format!("nodes=4&topology={links}&delay=uniform:1&loss=0.1{numbers}"));
+    assert_eq!(drawn, format!("nodes=4&topology={links}&delay=none&loss=0.1{numbers}"));
     let played: rumormill_sim::play::Plan = drawn.parse().unwrap();
     assert_eq!(played.network.loss.as_per_million(), 100_000);
 }
