@@ -555,6 +555,7 @@ def experiments(m):
 def own_cluster(m):
     folder, node, put, report = section("how-to/experiment.md#measure-your-own-cluster")
     m.run("kv-demo topology bus --nodes 2 > cube.toml")
+    m.type("how-to/experiment.md#run-a-topology-by-hand")
     m.type([folder, node], replace={" &$": ""})
     m.type([node], replace={" &$": "", "Node1": "Node2"})
     wait_until(lambda: "2 live" in m.run("kv-demo members"), "both nodes have joined")
