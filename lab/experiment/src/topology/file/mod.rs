@@ -2,7 +2,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `text` | the encoding of a file |
+//! | `text` | the normal form of a text, and errors for files that are no text |
 //! | `form` | detection of the format |
 //! | `list` | lists and tables: a link per line, or a node with its neighbours |
 //! | `matrix` | latency tables, as networks and as round trips |
@@ -50,6 +50,7 @@ use core::fmt;
 use std::path::Path;
 
 use kv_config::terminal::escape;
+use kv_config::text_file;
 
 use super::{DEGREE_MAX, Graph, GraphName, NODES_MAX, Topology};
 pub use attribute::delay_names;
@@ -108,13 +109,11 @@ impl ParsedNetwork {
     ///
     /// [`EdgeListError`] if the file does not contain a valid graph.
     pub fn from_file(path: &Path, fit: Fit) -> Result<Self, EdgeListError> {
-        let (text, remark) = text::read(path, b"#%;").map_err(|error| {
+        let text = text_file::read_commented(path, FILE_LEN_MAX, b"#%;").map_err(|error| {
             let problem = text::explain(path, error);
             EdgeListError { path: path.to_owned(), line: None, problem }
         })?;
-        let mut network = Self::from_text(path, &text, fit)?;
-        network.remarks.extend(remark);
-        Ok(network)
+        Self::from_text(path, &text, fit)
     }
 
     /// Warning for users of the delays, in one line. `None` without guesses.

@@ -271,7 +271,7 @@ fn join_units(fields: Fields<'_>) -> Fields<'_> {
     for field in fields {
         match &mut joined[..] {
             [_, _, .., number] if delay::is_apart(number, &field) => {
-                number.to_mut().push_str(&field)
+                number.to_mut().push_str(&field);
             }
             _ => joined.push(field),
         }

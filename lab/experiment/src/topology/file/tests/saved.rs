@@ -88,7 +88,6 @@ fn save(dialect: Dialect, rows: impl Iterator<Item = Vec<String>>, check: impl F
         text.replace('\n', "\r").replace('ü', "u\u{308}").into_bytes(),
         marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
         marked.into_bytes(),
-        windows.chars().map(|letter| u8::try_from(letter).unwrap()).collect(),
     ] {
         std::fs::write(&file, bytes).unwrap();
         check(file.path(), &text);
@@ -172,7 +171,11 @@ fn a_latency_table_is_read_however_it_was_saved() {
 #[test]
 fn a_file_in_another_or_in_two_encodings_is_refused() {
     let file = tempfile::NamedTempFile::new().unwrap();
-    for bytes in [&b"M\xfcnchen Graz\nGraz M\xc3\xbcnchen\n"[..], b"\xb1\xb1\xbe\xa9 Graz\n"] {
+    for bytes in [
+        &b"M\xfcnchen Graz\nGraz M\xc3\xbcnchen\n"[..],
+        b"M\xfcnchen;Graz\r\n",
+        b"\xb1\xb1\xbe\xa9 Graz\n",
+    ] {
         std::fs::write(&file, bytes).unwrap();
         let error = Graph::read(file.path()).unwrap_err().to_string();
         assert!(error.contains("line 1 is not UTF-8"), "{error}");
