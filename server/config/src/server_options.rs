@@ -32,12 +32,12 @@ pub struct ServerOptions {
     /// member without it passes nothing on along the paths
     #[arg(long)]
     pub follow_paths: bool,
-    /// Start although strangers could get in, separated by commas. Without this flag, a port beyond loopback needs its
+    /// Protections to waive, separated by commas. Without this flag, a port beyond loopback needs its
     /// secret, and a member with a token, a password or an access file needs the secrets of all its ports. No word opens
     /// the Redis port, a server's HTTP port or the port for other datacentres to other hosts
     #[arg(long, value_name = "WORD,...", value_delimiter = ',', value_parser = InsecureParser)]
     pub insecure: Vec<Insecure>,
-    /// Require the HTTP token from clients on this machine even with --insecure loopback. Without that word, every client
+    /// Require the HTTP token from clients on this machine even with `--insecure loopback`. Without that word, every client
     /// needs the token anyway
     #[arg(long)]
     pub require_token: bool,
