@@ -17,12 +17,13 @@ const ROUND_TRIPS: [&str; 3] = ["rtt", "roundtrip", "ping"];
 /// Names that may mean a delay.
 const WEIGHTS: [&str; 5] = ["weight", "value", "cost", "distance", "length"];
 /// Words that leave the meaning of a delay as it is, as in `avg_link_delay`.
-const QUALIFIERS: [&str; 12] = [
+const QUALIFIERS: [&str; 13] = [
     "avg",
     "average",
     "mean",
     "median",
     "link",
+    "network",
     "one",
     "way",
     "oneway",

@@ -11,14 +11,31 @@ const SOURCES: [&str; 4] = ["source", "src", "from", "origin"];
 /// Usual names of the second end of a link.
 const TARGETS: [&str; 6] = ["target", "dst", "dest", "tgt", "to", "destination"];
 /// Words that may follow the names of both ends, as in `src_host` and `dst_host`.
-const KINDS: [&str; 12] =
-    ["", "nodeid", "node", "id", "name", "host", "ip", "router", "site", "city", "region", "zone"];
+const KINDS: [&str; 16] = [
+    "",
+    "nodeid",
+    "node",
+    "id",
+    "name",
+    "host",
+    "ip",
+    "router",
+    "site",
+    "city",
+    "region",
+    "zone",
+    "location",
+    "dc",
+    "datacenter",
+    "datacentre",
+];
 /// Further names for the two ends of a link, in lowercase letters and digits.
 const ENDS: [[&str; 2]; 5] =
     [["v1", "v2"], ["von", "nach"], ["quelle", "ziel"], ["origen", "destino"], ["start", "end"]];
 
 /// Words that name the two ends of a link if `1` and `2`, or `A` and `B`, follow them.
-const PAIRS: [&str; 7] = ["node", "site", "host", "city", "router", "end", "id"];
+const PAIRS: [&str; 9] =
+    ["node", "site", "host", "city", "router", "end", "id", "endpoint", "location"];
 
 /// The headings of a table, with the indices of the columns that their names explain.
 #[derive(Clone, Debug)]

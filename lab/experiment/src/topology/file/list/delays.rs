@@ -141,7 +141,7 @@ impl UnnamedValues {
 }
 
 /// Finds the delay among the values of a row: the first time with a unit, or else a number right behind the nodes.
-fn delay_index(values: &[Cow<'_, str>]) -> Option<usize> {
+pub(super) fn delay_index(values: &[Cow<'_, str>]) -> Option<usize> {
     let first = values.first().filter(|first| !delay::is_quantity(first)).map(|_| 0);
     values.iter().position(|value| delay::is_time(value)).or(first)
 }

@@ -13,6 +13,7 @@
 mod columns;
 mod counted;
 mod delays;
+mod headings;
 mod shape;
 mod sheet;
 mod table;
@@ -89,7 +90,12 @@ fn without_header(sheet: Sheet<'_>) -> Result<Raw<'_>, Found> {
     }
     let start = titles + usize::from(has_counts);
     let (mut raw, shape) = match pairs(sheet.rows().skip(start))? {
-        Some(raw) => (raw, Shape::Links(Certainty::Known)),
+        Some(raw) => {
+            if sheet.has_heads() {
+                check_no_times(|| sheet.rows().skip(start))?;
+            }
+            (raw, Shape::Links(Certainty::Known))
+        }
         None => {
             let shape = Shape::of(sheet, start);
             if top::has_lone_counts(sheet, start, shape)
@@ -155,7 +161,9 @@ fn list(sheet: Sheet<'_>, start: usize, shape: Shape) -> Result<Raw<'_>, Found> 
     let mut raw = Raw::default();
     let first = usize::from(matches!(shape, Shape::Counted(_)));
     let has_values = !matches!(shape, Shape::Neighbors(_));
-    if !has_values {
+    if has_values {
+        headings::check_commented_header(sheet, start, first)?;
+    } else {
         check_no_times(rows)?;
     }
     let mut values = has_values.then(|| UnnamedValues::new(sheet, rows(), first + 2));
@@ -181,10 +189,27 @@ fn check_no_times<'a, Rows: Iterator<Item = Row<'a>>>(
     rows: impl Fn() -> Rows,
 ) -> Result<(), Found> {
     let heads = rows().map(|mut row| row.fields.swap_remove(0));
-    let heads: BTreeSet<_> = heads.filter(|head| delay::is_time(head)).collect();
+    let heads: BTreeSet<_> =
+        heads.filter(|head| delay::is_time(head) || delay::length_of(head).is_some()).collect();
+    // In lines such as `Berlin - Paris: 12`, the numbers are times even without a unit.
+    let has_only_values = rows().all(|row| match &row.fields[..] {
+        [name, value] => !delay::is_value(name) && delay::is_value(value),
+        _ => false,
+    });
     for Row { line, fields, .. } in rows() {
-        if let Some(time) = fields.iter().find(|it| delay::is_time(it) && !heads.contains(*it)) {
-            let time = shortened(time);
+        let time_at = |at: usize| {
+            let (before, field) = (&fields[at - 1], &fields[at]);
+            if heads.contains(field) {
+                None
+            } else if at > 1 && delay::length_of(field).is_some() && delay::is_apart(before, field)
+            {
+                Some(format!("{before}{field}"))
+            } else {
+                (has_only_values || delay::is_time(field)).then(|| field.to_string())
+            }
+        };
+        if let Some(time) = (1..fields.len()).find_map(time_at) {
+            let time = shortened(&time);
             let reason = format!(
                 "`{time}` in line {line} stands among the neighbours of a node: write one link per line, as in \
                  `a b {time}`"

@@ -3,6 +3,7 @@
 use core::iter::once;
 use std::borrow::Cow;
 
+use crate::topology::file::attribute::Attribute;
 use crate::topology::file::delay;
 use crate::topology::file::fields::{Fields, between, is_rule, quoted, unquoted, words};
 use crate::topology::file::problem::EdgeListProblem;
@@ -155,6 +156,18 @@ impl<'a> Sheet<'a> {
         matches!(self.style, Style::Colon(_))
     }
 
+    /// Splits the last comment above the line with this number as if it were a row. A label such as `Columns:` is dropped.
+    pub(super) fn comment_above(self, line: usize) -> Option<Row<'a>> {
+        let above = records(self.text).take_while(|(number, _)| *number < line);
+        let comments =
+            above.filter(|(_, text)| content(text).is_none()).filter_map(|(line, text)| {
+                Some((line, content(text.trim_start().trim_start_matches(['#', '%', '/']))?))
+            });
+        let (line, text) = comments.last()?;
+        let text = text.split_once(": ").map_or(text, |(_, headings)| headings);
+        Some(Row { line, fields: self.style.fields(text), is_open: false })
+    }
+
     /// All rows except empty ones and comments.
     pub(super) fn rows(self) -> impl Iterator<Item = Row<'a>> {
         records(self.text).filter_map(move |(line, text)| {
@@ -230,7 +243,7 @@ impl Style {
     fn fields(self, line: &str) -> Fields<'_> {
         let is_any = |letter: char| letter.is_whitespace() || SEPARATORS.contains(&letter);
         let mut fields = match self {
-            Self::Blanks => words(line, char::is_whitespace),
+            Self::Blanks => join_heading_units(words(line, char::is_whitespace)),
             Self::Any => words(line, is_any),
             Self::Mark(mark) => between(line, mark),
             Self::Arrow(arrow) => {
@@ -277,6 +290,19 @@ fn join_units(fields: Fields<'_>) -> Fields<'_> {
         }
     }
     joined
+}
+
+/// Joins each heading of a delay with the unit in brackets that follows it, as in `delay (us)`.
+fn join_heading_units(mut fields: Fields<'_>) -> Fields<'_> {
+    for at in (1..fields.len()).rev() {
+        if without_brackets(&fields[at]).and_then(delay::length_of).is_some()
+            && Attribute::of(&fields[at - 1]).is_some()
+        {
+            let unit = fields.remove(at);
+            fields[at - 1] = format!("{} {unit}", fields[at - 1]).into();
+        }
+    }
+    fields
 }
 
 /// Splits a text such as `New York 40 ms` into a name and the time at its end.

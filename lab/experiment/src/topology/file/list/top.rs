@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use super::columns::{self, Columns};
 use super::counted::RowNumbering;
+use super::headings::check_guessed_ends;
 use super::shape::{Certainty, Shape};
 use super::sheet::{Row, Sheet};
 use crate::topology::NODES_MAX;
@@ -35,6 +36,7 @@ pub(super) fn header(sheet: Sheet<'_>) -> Result<Option<(usize, Columns)>, Found
             && has_index(sheet)
             && let Some(columns) = Columns::behind(1, &row.fields)
         {
+            check_guessed_ends(sheet, rows, &row, &columns)?;
             return Ok(Some((rows, columns)));
         }
         if columns::is_of_nodes(&row.fields) && is_title(sheet, rows - 1, &row) {
@@ -53,7 +55,9 @@ pub(super) fn header(sheet: Sheet<'_>) -> Result<Option<(usize, Columns)>, Found
         {
             let is_counted = RowNumbering::of(|| sheet.rows().skip(rows)) >= RowNumbering::Probably;
             let first = usize::from(is_counted);
-            return Ok(Columns::behind(first, &row.fields).map(|columns| (rows, columns)));
+            let Some(columns) = Columns::behind(first, &row.fields) else { return Ok(None) };
+            check_guessed_ends(sheet, rows, &row, &columns)?;
+            return Ok(Some((rows, columns)));
         }
     }
     Ok(None)

@@ -141,3 +141,93 @@ fn values_that_are_not_used_are_reported() {
         assert_eq!(told(text), format!("links.txt: 3 nodes, 2 links; {remark}"));
     }
 }
+
+/// Writes a triangle below a header. In `row`, `A` and `B` stand for the ends and `D` for the delay.
+fn triangle(header: &str, row: &str) -> String {
+    let rows = [["a", "b", "12"], ["b", "c", "14"], ["c", "a", "16"]]
+        .map(|[a, b, delay]| row.replace('A', a).replace('B', b).replace('D', delay));
+    format!("{header}\n{}\n", rows.join("\n"))
+}
+
+const TRIANGLE: [&str; 3] = ["a-b 12ms", "a-c 16ms", "b-c 14ms"];
+
+#[test]
+fn unknown_headings_are_refused_if_a_further_column_could_hold_nodes() {
+    for (header, mended, row) in [
+        ("Date,Client,Server,Delay", "Date,source,target,Delay", "2026-01-05,A,B,D"),
+        ("Provider,A-End,B-End,Delay", "Provider,source,target,Delay", "Colt,A,B,D"),
+        ("Circuit,Here,There,Delay", "Circuit,source,target,Delay", "LD,A,B,D"),
+        ("Local,Port,Remote,Peer port,Delay", "source,Port,target,Peer port,Delay", "A,e0,B,e1,D"),
+        ("Run,Delay,Client,Server", "Run,Delay,source,target", "first,D,A,B"),
+        (",Date,Client,Server,Delay", ",Date,source,target,Delay", "D,2026-01-05,A,B,D"),
+    ] {
+        let error = refusal(&triangle(header, row));
+        assert!(error.contains("in line 1 could each hold nodes"), "{error}");
+        assert!(error.ends_with("the headings `source` and `target`"), "{error}");
+        assert_eq!(links(&triangle(mended, row)), TRIANGLE, "{mended}");
+    }
+    for text in [
+        "run,i,j,delay\n1,1,2,5\n1,2,3,7\n1,3,1,9\n",
+        "day,client,server,delay\nmo,a,hub,5\nmo,b,hub,7\n",
+    ] {
+        assert!(refusal(text).contains("could each hold nodes"), "{text}");
+    }
+    assert_eq!(links("i,j,delay,hops\n1,2,5,1\n2,3,7,2\n"), ["1-2 5ms", "2-3 7ms"]);
+    assert_eq!(links("hub,leaf,mtu,delay\na,b,1500,5\na,c,1500,7\n"), ["a-b 5ms", "a-c 7ms"]);
+}
+
+#[test]
+fn usual_headings_and_harmless_columns_are_read() {
+    for (header, row) in [
+        ("timestamp,from_dc,to_dc,delay_ms", "2026-01-05T10:00,A,B,D"),
+        ("Source DC,Source Country,Destination DC,Destination Country,Delay", "A,EU,B,EU,D"),
+        ("Link,Endpoint A,Endpoint B,Latency (ms)", "LD,A,B,D"),
+        ("ID,From Location,To Location,Latency (ms)", "1D,A,B,D"),
+        ("From,To,Network latency", "A,B,D"),
+        ("Here,There,Type,Delay,Notes", "A,B,fibre,D,leased"),
+        ("from to delay (us)", "A B D000"),
+    ] {
+        assert_eq!(links(&triangle(header, row)), TRIANGLE, "{header}");
+    }
+}
+
+#[test]
+fn a_commented_header_is_refused_if_it_would_change_the_delays() {
+    for (header, row) in [
+        ("from,to,bandwidth,delay_ms", "A,B,1000,D"),
+        ("here,there,bandwidth,delay", "A,B,1000,D"),
+        ("src dst delay_us", "A B D000"),
+        ("src dst delay [us]", "A B D000"),
+    ] {
+        for sign in ["# ", "#", "% ", "// ", "# Columns: "] {
+            let error = refusal(&triangle(&format!("# Backbone\n{sign}{header}\n"), row));
+            assert!(error.contains("line 2 is a comment, so its heading `delay"), "{error}");
+        }
+        assert_eq!(links(&triangle(header, row)), TRIANGLE, "{header}");
+    }
+    assert!(refusal(&triangle("# from,to,rtt_ms", "A,B,D")).contains("remove the comment sign"));
+    for (comment, row) in [
+        ("# FromNodeId\tToNodeId", "A\tB\tD"),
+        ("# from,to,delay_ms,bandwidth", "A,B,D,1000"),
+        ("# from to bandwidth delay_us", "A B 1000 D000us"),
+        ("# Latency between sites", "A B D"),
+        ("# Measured with ping", "A B D"),
+        ("# all delays in ms", "A B D 1000"),
+    ] {
+        assert_eq!(links(&triangle(comment, row)), TRIANGLE, "{comment}");
+    }
+}
+
+#[test]
+fn a_delay_behind_a_colon_does_not_become_a_node() {
+    for (row, time) in
+        [("A - B: D ms", "12ms"), ("A -> B: D", "12"), ("A-B: 10", "10"), ("A: B D ms", "12ms")]
+    {
+        let error = refusal(&triangle("", row));
+        assert!(
+            error.contains(&format!("`{time}` in line 2 stands among the neighbours")),
+            "{error}"
+        );
+    }
+    assert_eq!(links("1: 2 s\ns: 2\n"), ["1-2", "1-s", "2-s"]);
+}
