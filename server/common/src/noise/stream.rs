@@ -23,30 +23,37 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, Re
 
 use super::{Initiator, Session, TAG_LEN, respond};
 
-/// The first bytes that a node sends. Neither HTTP nor TLS begins with a zero byte.
-const GREETING: [u8; 16] = *b"\0rumormill http1";
+/// The first bytes that a node sends. Neither HTTP nor TLS begins with a zero byte. The line ends make any other HTTP
+/// server refuse the greeting at once, instead of waiting for the rest of a request.
+const GREETING: [u8; 16] = *b"\0rumormill 1\r\n\r\n";
 /// The first byte of a [`NoiseStream`], by which a server tells the stream from HTTP in clear.
 pub const FIRST_BYTE: u8 = GREETING[0];
 /// Noise's prologue, which keeps a handshake from being diverted to the port for other servers.
 const PROLOGUE: &[u8] = b"rumormill noise1 http";
 /// Number of bytes in which a frame gives its length.
 const HEADER_LEN: usize = 2;
-/// Maximum length of a frame in bytes, with its header.
-const FRAME_MAX: usize = HEADER_LEN + u16::MAX as usize;
+/// Maximum length of a frame in bytes, with its header. As in TLS, frames are short, because a stream whose reader has
+/// paused must keep the rest of a frame.
+const FRAME_MAX: usize = 16 << 10;
 /// Capacity of a buffer in bytes, and thus the maximum that one system call moves.
-const BUFFER_LEN: usize = 4 * FRAME_MAX;
+const BUFFER_LEN: usize = 16 * FRAME_MAX;
+/// Maximum number of bytes that are encrypted before the socket has taken the earlier ones.
+const UNSENT_MAX: usize = 8 * FRAME_MAX;
 /// Maximum number of unused buffers that a thread keeps.
-const SPARE_MAX: usize = 16;
+const SPARE_MAX: usize = 3;
 
 thread_local! {
     /// Memory for the buffers of this thread's streams. Reuse saves filling a new buffer with zeros for each request.
     static SPARE: RefCell<Vec<Vec<u8>>> = const { RefCell::new(Vec::new()) };
 }
 
-/// A queue of bytes that has memory only while it is not empty, because thousands of blocking queries may be idle.
+/// A queue of bytes that borrows a large buffer only during a call.
+///
+/// Suppose that a thousand blocking queries wake at once, and each gets a large value. Their streams take turns, and
+/// between its turns each stream keeps only the bytes that it has queued.
 #[derive(Default)]
 struct Buffer {
-    /// Has a length of 0 or [`BUFFER_LEN`].
+    /// Has a length of [`BUFFER_LEN`] while the queue is in use, and otherwise holds just the queued bytes.
     bytes: Vec<u8>,
     start: usize,
     end: usize,
@@ -63,8 +70,11 @@ impl Buffer {
 
     /// Returns the space behind the queued bytes. The caller must then call [`commit`](Self::commit).
     fn room(&mut self) -> &mut [u8] {
-        if self.bytes.is_empty() {
-            self.bytes = SPARE.with_borrow_mut(Vec::pop).unwrap_or_else(|| vec![0; BUFFER_LEN]);
+        if self.bytes.len() < BUFFER_LEN {
+            let mut bytes = SPARE.with_borrow_mut(Vec::pop).unwrap_or_else(|| vec![0; BUFFER_LEN]);
+            let end = self.filled().len();
+            bytes[..end].copy_from_slice(self.filled());
+            *self = Self { bytes, start: 0, end };
         }
         &mut self.bytes[self.end..]
     }
@@ -72,28 +82,28 @@ impl Buffer {
     /// Appends the first `len` bytes of the room to the queue.
     fn commit(&mut self, len: usize) {
         self.end += len;
-        self.release_if_empty();
     }
 
     /// Removes `len` bytes from the front of the queue.
     fn consume(&mut self, len: usize) {
         self.start += len;
-        self.release_if_empty();
-    }
-
-    /// Moves the queued bytes to the front, unless a whole frame fits where they are.
-    fn make_room_for_frame(&mut self) {
-        if self.start + FRAME_MAX > BUFFER_LEN {
-            self.bytes.copy_within(self.start..self.end, 0);
-            (self.start, self.end) = (0, self.end - self.start);
+        if self.is_empty() {
+            (self.start, self.end) = (0, 0);
         }
     }
 
-    fn release_if_empty(&mut self) {
-        if self.is_empty() && !self.bytes.is_empty() {
-            let Self { bytes, .. } = core::mem::take(self);
+    fn move_to_front(&mut self) {
+        self.bytes.copy_within(self.start..self.end, 0);
+        (self.start, self.end) = (0, self.end - self.start);
+    }
+
+    /// Gives back the large buffer, and keeps only the queued bytes.
+    fn shrink(&mut self) {
+        if self.bytes.len() == BUFFER_LEN || self.is_empty() {
+            let kept = Self { bytes: self.filled().to_vec(), start: 0, end: self.filled().len() };
+            let Self { bytes, .. } = core::mem::replace(self, kept);
             SPARE.with_borrow_mut(|spare| {
-                if spare.len() < SPARE_MAX {
+                if bytes.len() == BUFFER_LEN && spare.len() < SPARE_MAX {
                     spare.push(bytes);
                 }
             });
@@ -159,10 +169,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> NoiseStream<S> {
         let Some((header, rest)) = self.received.filled().split_first_chunk() else {
             return Ok(false);
         };
-        let Some(sealed) = rest.get(..u16::from_be_bytes(*header).into()) else {
-            return Ok(false);
-        };
-        let frame_len = HEADER_LEN + sealed.len();
+        let frame_len = HEADER_LEN + usize::from(u16::from_be_bytes(*header));
+        if frame_len > FRAME_MAX {
+            return Err(io::Error::other("a frame is too long"));
+        }
+        let Some(sealed) = rest.get(..frame_len - HEADER_LEN) else { return Ok(false) };
         let text_len = self.session.read_message(sealed, self.decrypted.room())?;
         self.decrypted.commit(text_len);
         self.received.consume(frame_len);
@@ -173,8 +184,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> NoiseStream<S> {
     fn encrypt_frames(&mut self, text: &[u8]) -> io::Result<usize> {
         let mut taken = 0;
         while taken < text.len() {
+            let allowed = UNSENT_MAX.saturating_sub(self.unsent.filled().len());
             let room = self.unsent.room();
-            let fitting = room.len().min(FRAME_MAX).saturating_sub(HEADER_LEN + TAG_LEN);
+            let fitting = allowed.min(FRAME_MAX).saturating_sub(HEADER_LEN + TAG_LEN);
             if fitting == 0 {
                 break;
             }
@@ -188,10 +200,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin> NoiseStream<S> {
         Ok(taken)
     }
 
-    /// Reads from the socket, and returns the number of new bytes.
-    fn poll_receive(&mut self, context: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        self.received.make_room_for_frame();
-        let mut room = ReadBuf::new(self.received.room());
+    /// Reads from the socket, and returns the number of new bytes. The socket keeps whatever would exceed the `wanted`
+    /// bytes by more than a frame.
+    fn poll_receive(
+        &mut self,
+        context: &mut Context<'_>,
+        wanted: usize,
+    ) -> Poll<io::Result<usize>> {
+        self.received.move_to_front();
+        let limit = wanted.saturating_add(FRAME_MAX) - self.received.filled().len();
+        let room = self.received.room();
+        let limit = limit.min(room.len());
+        let mut room = ReadBuf::new(&mut room[..limit]);
         let polled = Pin::new(&mut self.stream).poll_read(context, &mut room);
         let len = room.filled().len();
         self.received.commit(len);
@@ -209,7 +229,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> NoiseStream<S> {
                 let len = self.decrypted.filled().len().min(buffer.remaining());
                 buffer.put_slice(&self.decrypted.filled()[..len]);
                 self.decrypted.consume(len);
-            } else if !self.decrypt_frame()? && ready!(self.poll_receive(context))? == 0 {
+            } else if !self.decrypt_frame()?
+                && ready!(self.poll_receive(context, buffer.remaining()))? == 0
+            {
                 if self.received.is_empty() {
                     break;
                 }
@@ -221,13 +243,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin> NoiseStream<S> {
 
     /// Writes all unsent frames to the socket.
     fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while !self.unsent.is_empty() {
-            match ready!(Pin::new(&mut self.stream).poll_write(context, self.unsent.filled()))? {
-                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                len => self.unsent.consume(len),
+        let polled = loop {
+            if self.unsent.is_empty() {
+                break Poll::Ready(Ok(()));
             }
-        }
-        Poll::Ready(Ok(()))
+            match Pin::new(&mut self.stream).poll_write(context, self.unsent.filled())? {
+                Poll::Pending => break Poll::Pending,
+                Poll::Ready(0) => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                Poll::Ready(len) => self.unsent.consume(len),
+            }
+        };
+        self.unsent.shrink();
+        polled
     }
 }
 
@@ -238,7 +265,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for NoiseStream<S> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let room = buffer.remaining();
-        let polled = self.get_mut().poll_fill(context, buffer);
+        let this = self.get_mut();
+        let polled = this.poll_fill(context, buffer);
+        this.received.shrink();
+        this.decrypted.shrink();
         // A complete response may precede a reset. The caller gets the data first, and its next read fails or ends.
         if buffer.remaining() < room { Poll::Ready(Ok(())) } else { polled }
     }
@@ -337,6 +367,17 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_stream_whose_reader_pauses_holds_little_more_than_a_frame() {
+        let (mut near, mut far) = connect(1 << 20).await;
+        near.write_all(&vec![7; 500_000]).await.and(near.flush().await).unwrap();
+        for len in [1, 8_192, 100_000] {
+            far.read_exact(&mut vec![0; len]).await.unwrap();
+            let held = far.received.bytes.capacity() + far.decrypted.bytes.capacity();
+            assert!(held <= 2 * FRAME_MAX, "{held} bytes after reading {len}");
+        }
+    }
+
+    #[tokio::test]
     async fn another_key_fails_at_both_ends() {
         let ((near, far), keys) = (duplex(1_024), [key(2)]);
         let (near, far) = tokio::join!(Stream::connect(near, key(1)), Stream::accept(far, &keys));
@@ -347,7 +388,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_changed_repeated_or_truncated_frame_is_an_error() {
-        let damages: [fn(&mut Vec<u8>); 4] = [
+        let damages: [fn(&mut Vec<u8>); 5] = [
+            |frame| frame[0] = u8::MAX,
             |frame| frame[HEADER_LEN] ^= 1,
             |frame| frame.extend_from_within(..),
             |frame| frame.truncate(10),
