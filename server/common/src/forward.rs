@@ -134,6 +134,8 @@ pub enum Transport {
     Plain,
     /// HTTP in a [`NoiseStream`](crate::noise::NoiseStream).
     Noise,
+    /// Noise if the handshake succeeds, and otherwise HTTP in clear. This defeats only those who merely listen.
+    NoiseIfOffered,
     /// HTTPS.
     Tls,
 }

@@ -100,6 +100,23 @@ fn tokens_and_values_are_in_clear_only_for_a_server_without_the_tag() {
     assert!(tap.has_seen("rumormill") && !tap.has_seen("HTTP/1.1"), "a failed handshake is final");
 }
 
+#[test]
+fn an_address_that_gossip_does_not_show_is_offered_encryption() {
+    let dir = Dir::new("forward-unannounced");
+    let keys = key_file(&dir, "keys");
+    let cell = Cell::start_with(&dir, &["--encrypt-key-file", &keys]);
+    wait_for("the cell serves", || (ask(cell.http, "PUT /v1/kv/k", "").0 == 200).then_some(()));
+    for (name, keys, is_in_clear) in
+        [("same", keys, false), ("other", key_file(&dir, "other"), true)]
+    {
+        let tap = Tap::start(cell.http);
+        let flags = ["--encrypt-key-file", &keys, "--cell", &tap.addr.to_string()];
+        let node = Node::start(&dir, name, &flags);
+        assert_eq!(ask(node.http, "PUT /v1/kv/k", "hunter2").0, 200);
+        assert_eq!(tap.has_seen("hunter2"), is_in_clear, "{name}");
+    }
+}
+
 fn respond(body: &str) -> String {
     format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len())
 }

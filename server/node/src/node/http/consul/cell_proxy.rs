@@ -162,15 +162,18 @@ async fn servers<'a>(
     let with_tls = servers_with_tls(&catalog, &state.name);
     let with_noise = access.choice.noise_servers.select(&catalog, &state.name, &addrs);
     let server = |addr: SocketAddr| {
+        let host = named.iter().find(|named| named.addr == addr).map(|named| named.host);
+        let is_member = host.is_none() || is_announced(&catalog, &state.name, addr);
         let transport = if state.tls.cell_requires_tls || with_tls.contains(&addr) {
             Transport::Tls
         } else if access.has_key && with_noise.contains(&addr) {
             Transport::Noise
+        } else if access.has_key && !is_member {
+            // No tag tells what is behind this address: a load balancer, or a server that gossip has yet to show.
+            Transport::NoiseIfOffered
         } else {
             Transport::Plain
         };
-        let host = named.iter().find(|named| named.addr == addr).map(|named| named.host);
-        let is_member = host.is_none() || is_announced(&catalog, &state.name, addr);
         CellServer { state, addr, transport, host, is_member, must_identify: is_list }
     };
     let mut servers: Vec<_> = addrs.into_iter().map(server).collect();

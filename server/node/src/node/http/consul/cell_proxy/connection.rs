@@ -3,9 +3,13 @@
 //! A server with a certificate is reached over TLS. Otherwise the connection is encrypted with the gossip key, if the
 //! node has one and the server announces that it does too. The choice is made before the node connects. A failed
 //! handshake never changes it, because anybody on the network can make a handshake fail.
+//!
+//! The exception is an address in `--cell` about which gossip says nothing. The node offers encryption there too, but
+//! must accept a refusal, because the address may belong to a proxy or to a server with another key.
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Once;
 
 use axum::body::Body;
 use axum::http::request::Parts;
@@ -62,17 +66,22 @@ impl CellServer<'_> {
 
     /// Opens a connection.
     pub(super) async fn connect(&self) -> Result<Upstream, ConnectError> {
-        let stream = TcpStream::connect(self.addr).await?;
-        // The connection may be idle for minutes: a blocking query returns only when a key changes.
-        socket::set_client_options(&stream);
-        // A request or its body must not wait for the acknowledgement of what was sent before.
-        stream.set_nodelay(true)?;
+        let stream = self.dial().await?;
         // Boxed, the large state of a handshake takes no room in requests that wait.
         let started = match self.transport {
             Transport::Plain => Upstream::start(self.addr, stream).await,
             Transport::Noise => {
                 let stream = Box::new(Box::pin(self.start_noise(stream)).await?);
                 Upstream::start(self.addr, stream).await
+            }
+            Transport::NoiseIfOffered => {
+                if let Ok(stream) = Box::pin(self.start_noise(stream)).await {
+                    Upstream::start(self.addr, Box::new(stream)).await
+                } else {
+                    let stream = self.dial().await?;
+                    warn_of_plaintext(self.addr);
+                    Upstream::start(self.addr, stream).await
+                }
             }
             Transport::Tls => {
                 let host = self.host.map_or_else(|| self.addr.ip().to_string(), str::to_owned);
@@ -81,6 +90,15 @@ impl CellServer<'_> {
             }
         };
         started.map_err(ConnectError::Other)
+    }
+
+    async fn dial(&self) -> io::Result<TcpStream> {
+        let stream = TcpStream::connect(self.addr).await?;
+        // The connection may be idle for minutes: a blocking query returns only when a key changes.
+        socket::set_client_options(&stream);
+        // A request or its body must not wait for the acknowledgement of what was sent before.
+        stream.set_nodelay(true)?;
+        Ok(stream)
     }
 
     /// Performs the handshake with the node's primary key. The key is read for each connection, because a blocking query
@@ -95,4 +113,17 @@ impl CellServer<'_> {
             |error| ConnectError::Other(format!("the encrypted handshake failed: {error}"));
         NoiseStream::connect(stream, key).await.map_err(failed)
     }
+}
+
+fn warn_of_plaintext(addr: SocketAddr) {
+    static WARNED: Once = Once::new();
+    if addr.ip().to_canonical().is_loopback() {
+        return;
+    }
+    WARNED.call_once(|| {
+        tracing::warn!(
+            "requests to {addr} travel in clear, because that address of --cell does not accept this node's gossip key: \
+             name a server of this cluster and release, or use TLS"
+        );
+    });
 }
