@@ -189,7 +189,15 @@ impl ChatArgs {
             waived: exposure::waived(&self.insecure),
         };
         let (role, seeds) = (Role::Chat, seeds.to_vec());
-        StartSettings { role, exposure, seeds, lacks_storage: false, allows_trial: false }.check()
+        StartSettings {
+            role,
+            exposure,
+            seeds,
+            lacks_storage: false,
+            allows_trial: false,
+            needs_cell: false,
+        }
+        .check()
     }
 
     fn params(&self, settings: &Settings) -> Result<Params, ConfigError> {

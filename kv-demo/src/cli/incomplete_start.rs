@@ -10,6 +10,8 @@ use kv_config::exposure::{Credential, Exposure, Insecure, OpenPort, Port, PortKi
 use kv_config::greeting::quoted;
 use kv_config::{Seed, SeedPlace};
 
+use super::usage_error::HIDDEN;
+
 /// The kind of member that the user has tried to start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
@@ -28,6 +30,8 @@ pub(super) struct StartSettings {
     pub(super) lacks_storage: bool,
     /// Whether the message may suggest `kv-demo node --dev`.
     pub(super) allows_trial: bool,
+    /// Whether the member is a server without `--expect`, which can only join an existing cell.
+    pub(super) needs_cell: bool,
 }
 
 impl StartSettings {
@@ -51,7 +55,12 @@ impl StartSettings {
 }
 
 fn quote_word(word: &str) -> String {
-    if word.is_empty() { "''".to_owned() } else { quoted(word) }
+    // A private key may have been given instead of its file.
+    match word.split_once("-----BEGIN") {
+        Some((start, _)) => quoted(&format!("{start}{HIDDEN}")),
+        None if word.is_empty() => "''".to_owned(),
+        None => quoted(word),
+    }
 }
 
 /// Error for a member that lacks a place for its data, or a secret. Unlike other errors, its text has several lines.
@@ -144,6 +153,11 @@ impl IncompleteStart {
                 " --data-dir data"
             };
         }
+        // A server that has no data and no seeds can only be the first of a new cell.
+        if self.settings.needs_cell && self.settings.lacks_storage && self.settings.seeds.is_empty()
+        {
+            command += " --expect 1";
+        }
         let mut new_files = Vec::new();
         for open in &self.open_ports {
             if let Some((flag, file)) = open.port.kind.credential().map(secret_file) {
@@ -157,13 +171,13 @@ impl IncompleteStart {
                 command = format!("{command} --insecure {}", words.join(","));
             }
         }
-        // A new key would shut this member out of the cluster that it is meant to join.
         let key_file = secret_file(Credential::Key).1;
-        let needs_copy = !self.settings.seeds.is_empty() && new_files.contains(&key_file);
-        let heading = if needs_copy {
-            new_files.retain(|file| *file != key_file);
+        // New secrets would shut this member out of the cluster that it is meant to join, or would confuse its clients.
+        let heading = if !self.settings.seeds.is_empty() && !new_files.is_empty() {
             format!(
-                "Copy the cluster's key file to ./{key_file} (`kv-demo keygen` prints a key for a new cluster), and run:"
+                "Copy these files from a member of the cluster, or create them for a new cluster with `kv-demo keygen`: \
+                 {}. Then run:",
+                std::mem::take(&mut new_files).join(", ")
             )
         } else if new_files.contains(&key_file) {
             format!(
@@ -183,7 +197,10 @@ impl IncompleteStart {
             Role::Server if !self.settings.lacks_storage => "",
             Role::Server | Role::Chat => return None,
         };
-        self.open_ports.iter().all(|open| open.waiver().is_some()).then(|| {
+        let lacks_key = !self.settings.exposure.credentials.contains(&Credential::Key);
+        let was_refused = self.open_ports.iter().any(|open| open.waiver().is_none())
+            || lacks_key && self.settings.has_lan_seed(false);
+        (!was_refused).then(|| {
             format!(
                 "To keep a member of a running cluster of 0.1.9 as it was, set instead: \
                  KV_DEMO_INSECURE=gossip,http,dns,loopback{storage}"

@@ -96,6 +96,7 @@ fn a_refusal_names_everything_that_is_missing_and_its_commands_work() {
         assert_eq!(text.lines().filter(|line| line.starts_with("- ")).count(), count, "{text}");
         let commands = suggested_commands(&text);
         assert!(commands.len() >= 2, "{text}");
+        assert_eq!(text.contains(" --expect 1 "), line.starts_with("cell"), "{text}");
         for command in commands {
             let check = if command.contains(" keygen ") { "" } else { " --check" };
             paste(&dir, &format!("{command}{check}"));
@@ -123,12 +124,23 @@ fn a_member_of_a_cluster_is_led_neither_to_a_trial_nor_to_a_new_key() {
 }
 
 #[test]
+fn servers_that_join_each_other_are_told_to_share_their_secrets() {
+    let line = "cell --http 0.0.0.0:1 --join 192.0.2.1";
+    let text = misuse(&mut closed(&Dir::new("shared-secrets"), line));
+    assert!(text.contains("keys, token") && !text.contains("keygen >"), "{text}");
+    assert!(!text.contains("--expect"), "a second cell must not be founded: {text}");
+}
+
+#[test]
 fn a_refusal_does_not_repeat_a_secret_that_was_given_for_its_file() {
     let dir = Dir::new("mistaken");
     for line in ["node --http-token-file hunter2", "cell --resp ::1 --resp-password-file hunter2"] {
         let text = refusal(&mut closed(&dir, line));
         assert!(!text.contains("hunter2"), "{text}");
     }
+    let text =
+        misuse(&mut closed(&dir, "node --http-tls-cert a --http-tls-key=-----BEGIN-hunter2"));
+    assert!(!text.contains("hunter2"), "{text}");
 }
 
 #[test]
