@@ -98,6 +98,17 @@ async fn no_output_has_the_secrets_that_a_server_repeats() {
 }
 
 #[tokio::test]
+async fn no_output_has_a_secret_that_a_server_has_escaped_or_has_read_from_a_form() {
+    let page = r"Secret0123%252Bx Secret0123\/x password=Secret4567";
+    let (addr, _heads) =
+        serve(vec![format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{page}", page.len())]);
+    let url = format!("http://{addr}/?key=Secret0123%2Bx");
+    let check = json!({"http": url, "method": "POST", "body": "password=Secret4567"});
+    let (health, output) = probe(check).run().await;
+    assert!(health == Health::Passing && !output.contains("Secret"), "{output}");
+}
+
+#[tokio::test]
 async fn strict_servers_get_a_length_and_may_send_unusual_headers() {
     let cookies = "Set-Cookie: a=b\r\n".repeat(200);
     let unusual =

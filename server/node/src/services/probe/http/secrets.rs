@@ -11,6 +11,8 @@ use super::HttpProbe;
 
 /// Minimum length of a secret in bytes. Hiding values such as `1` or `true` would garble harmless text.
 const SECRET_LEN_MIN: usize = 6;
+/// Minimum length in bytes of a run of letters and digits that is hidden on its own.
+const FRAGMENT_LEN_MIN: usize = 10;
 /// Maximum number of texts that are hidden, because each costs a pass over the body at every check.
 const SECRETS_MAX: usize = 64;
 /// Headers whose values are no secrets.
@@ -18,17 +20,26 @@ const PUBLIC_HEADERS: [HeaderName; 4] =
     [header::ACCEPT, header::CONTENT_TYPE, header::HOST, header::USER_AGENT];
 
 impl HttpProbe {
-    /// Replaces the values of the request's query and headers, and its password, wherever `body` has them.
+    /// Replaces the values of the request's query, form and headers, and its password, wherever `body` has them.
     pub(super) fn hide_secrets(&self, body: &str) -> String {
         let headers = self.headers.iter().filter(|(name, _)| !PUBLIC_HEADERS.contains(name));
         let values = self.url.credentials.iter().chain(headers.map(|(_, value)| value));
-        let secrets = query_secrets(self.url.query()).chain(values.flat_map(header_secrets));
+        let parameters = query_secrets(self.url.query()).chain(query_secrets(&self.body));
+        let secrets = parameters.chain(values.flat_map(header_secrets)).flat_map(with_fragments);
         let mut secrets: Vec<_> =
             secrets.filter(|secret| secret.len() >= SECRET_LEN_MIN).take(SECRETS_MAX).collect();
         // A short secret may be part of a long one, whose rest would otherwise stay visible.
         secrets.sort_unstable_by_key(|secret| core::cmp::Reverse(secret.len()));
         secrets.iter().fold(body.to_owned(), |body, secret| body.replace(secret, "…"))
     }
+}
+
+/// Returns a secret and its long runs of letters and digits, which survive any escaping of the signs between them.
+fn with_fragments(secret: String) -> Vec<String> {
+    let runs = secret.split(|letter: char| !letter.is_ascii_alphanumeric());
+    let runs = runs.filter(|run| (FRAGMENT_LEN_MIN..secret.len()).contains(&run.len()));
+    let fragments: Vec<_> = runs.map(str::to_owned).collect();
+    [secret].into_iter().chain(fragments).collect()
 }
 
 /// Returns each parameter with its name, and its value both as written and decoded.
