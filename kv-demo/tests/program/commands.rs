@@ -101,6 +101,9 @@ fn deleting_a_prefix_removes_keys_of_every_type() {
     {
         assert_eq!(redis.say(command), ":1");
     }
+    // A script takes the code 1 for a missing key, and may then overwrite the hash.
+    let get = binary().args(["kv", "get", "u/7/h", "--http", &node.http.to_string()]).output();
+    assert_eq!(get.unwrap().status.code(), Some(69));
     for query in ["", "?prefix="] {
         let refused = ureq::delete(format!("http://{}/kv{query}", node.http)).call();
         assert!(matches!(refused, Err(ureq::Error::StatusCode(400))), "{refused:?}");
