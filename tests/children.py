@@ -16,7 +16,17 @@ import sys
 import time
 from pathlib import Path
 
-from harness import TIMEOUT_S, Context, Failure, expect, expect_throughout, main, wait_until
+from harness import (
+    TIMEOUT_S,
+    Context,
+    Failure,
+    expect,
+    expect_throughout,
+    main,
+    require_programs,
+    require_root,
+    wait_until,
+)
 
 EXIT_BUSY = 75
 # A job that writes the name of each signal that it receives, and ends at SIGTERM.
@@ -129,6 +139,15 @@ def prompt(trial: Trial) -> None:
     expect(trial.wait_for("answer") == "sesame", "the command has read something else")
 
 
+def prompt_under_timeout(trial: Trial) -> None:
+    """A prompt works in the process group that `timeout` creates."""
+    trial.write("job", "echo >started; read -r word; echo $word >answer; exit 7")
+    trial.type(f"{shlex.join(trial.wrapper)} timeout 60 ./job; echo $? >status\n")
+    trial.wait_for("started")
+    trial.type("sesame\n")
+    expect(trial.wait_for("status") == "7" and trial.read("answer") == "sesame\n", "no answer:", trial.look())
+
+
 def interrupted_script(trial: Trial) -> None:
     """Ctrl-C ends the script that has called the command."""
     trial.write("job", "echo >started; exec sleep 2")
@@ -185,6 +204,30 @@ def hangup(trial: Trial) -> None:
     trial.open_terminal(*trial.wrapper, "./job")
     job = trial.wait_for("started")
     trial.close_terminal()
+    expect_end(job)
+
+
+def suspension_without_shell(trial: Trial) -> None:
+    """Ctrl-Z has no effect on a terminal without a shell, where nobody could resume the command."""
+    trial.write("job", "echo >started; read -r word; echo $word >answer")
+    trial.open_terminal(*trial.wrapper, "./job")
+    trial.wait_for("started")
+    trial.type("\x1a")
+    trial.wait_for_screen("^Z")
+    trial.type("on\n")
+    expect(trial.wait_for("answer") == "on", "the command has read something else")
+
+
+def killed_shell(trial: Trial) -> None:
+    """A suspended command ends when its shell is killed."""
+    trial.write("job", "echo $$ >started; exec sleep 60")
+    trial.type(f"echo $$ >shell; {trial.line()}\n")
+    job = trial.wait_for("started")
+    trial.type("\x1a")
+    trial.wait_for_screen("Stopped")
+    # The keeper of `lock` needs a moment to notice the stop.
+    time.sleep(1)
+    os.kill(int(trial.read("shell")), signal.SIGKILL)
     expect_end(job)
 
 
@@ -245,18 +288,28 @@ def daemon(trial: Trial) -> None:
     os.kill(sleeper, signal.SIGKILL)
 
 
+def log_of_failure(trial: Trial) -> None:
+    """The process that writes the log of a failed command may finish."""
+    trial.write("job", "exec > >(sleep 0.2; cat >log); echo why; exit 1")
+    expect(trial.start().wait(TIMEOUT_S) == 1 and trial.wait_for("log") == "why", "the log is", trial.read("log"))
+
+
 SITUATIONS = [
     pager,
     prompt,
+    prompt_under_timeout,
     interrupted_script,
     interrupted_prompt,
     handled_keys,
     suspension,
     hangup,
+    suspension_without_shell,
+    killed_shell,
     user_signals,
     exit_statuses,
     inheritance,
     daemon,
+    log_of_failure,
 ]
 
 
@@ -316,11 +369,15 @@ def watch(context: Context) -> None:
 
 
 def checks(context: Context) -> None:
-    """A check is judged by its exit code, and its child processes end with it, at a timeout and when the node stops."""
+    """A check is judged by its exit code, and its child processes end with it, at a timeout and when the node stops.
+
+    A daemon that is just leaving the check's session survives.
+    """
     trial = Trial(context, "checks", [])
     scripts = {
         "quick": ("30s", "sleep 60 & echo $! >$0.pids; echo fine"),
         "late": ("1s", "timeout 60 sleep 60 & a=$!; sleep 60 & echo $a $! >$0.pids; wait"),
+        "daemon": ("30s", "(sleep 0.04; exec setsid sh -c 'sleep 0.5; echo >$0.pids' $0) >/dev/null 2>&1 &"),
         "running": ("60s", "sleep 60 & echo $! $$ >$0.pids; wait"),
     }
     for name, (timeout, script) in scripts.items():
@@ -341,6 +398,35 @@ def checks(context: Context) -> None:
     wait_until(has_passed, "the quick check passes", timeout=10)
     node.stop()
     expect_end(*pids["running"])
+
+
+def handled_interrupt(context: Context) -> None:
+    """If a command exits with 0 after Ctrl-C, `lock` ends the command's workers, and `--hold` keeps the lock."""
+    server = context.cell(["a"]).start()["a"]
+    trial = Trial(context, "job", lock_words(context, server.http_address, "job", "--hold", "5m"))
+    trial.write("job", "trap 'exit 0' INT; (trap '' INT; echo $BASHPID >started; exec sleep 60) & wait")
+    trial.type(f"{trial.line()}\n")
+    worker = trial.wait_for("started")
+    trial.type("\x03")
+    expect_end(worker)
+    trial.wait_for_screen("the lock is kept")
+    expect("Session" in server.get("/v1/kv/job").json()[0], "the lock was released")
+
+
+def other_user(context: Context) -> None:
+    """`lock` reports a command that it may not signal, instead of claiming to have ended it."""
+    require_root()
+    require_programs("setpriv")
+    server = context.cell(["a"]).start()["a"]
+    words = ["setpriv", "--bounding-set", "-kill", *lock_words(context, server.http_address, "job")]
+    trial = Trial(context, "job", words)
+    with (trial.folder / "output").open("w") as output:
+        script = "echo $$; exec sleep 60"
+        process = trial.start("setpriv", "--reuid", "65534", "sh", "-c", script, stdout=output, stderr=output)
+    job = int(trial.wait_for("output"))
+    context.defer(lambda: os.kill(job, signal.SIGKILL))
+    server.request("DELETE", "/v1/kv/job")
+    expect(process.wait(TIMEOUT_S) == 1 and "may still run" in trial.read("output"), trial.read("output"))
 
 
 def stopped_holder(context: Context) -> None:
@@ -396,4 +482,4 @@ def unread_errors(context: Context) -> None:
 
 
 if __name__ == "__main__":
-    main(alone, lock, run, watch, checks, stopped_holder, unread_errors)
+    main(alone, lock, run, watch, checks, handled_interrupt, other_user, stopped_holder, unread_errors)

@@ -23,8 +23,10 @@ use thiserror::Error;
 #[cfg(target_os = "linux")]
 pub(crate) use self::parts::Part;
 
-/// Interval at which the state of the command is checked. On Unix, `SIGCHLD` reports the command's end at once.
-const CHECK_INTERVAL: Duration = if cfg!(unix) { Duration::from_secs(1) } else { POLL_INTERVAL };
+/// Interval at which the state of the command is checked. On Unix, `SIGCHLD` reports the command's end at once, and
+/// the checks only find a prompt that needs the terminal.
+const CHECK_INTERVAL: Duration =
+    if cfg!(unix) { Duration::from_millis(250) } else { POLL_INTERVAL };
 
 /// A command and the service that it provides.
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! Helper processes that keep the command within its lock, even if `kv-demo lock` is stopped or killed.
 //!
 //! `kv-demo lock` and the command are both in the caller's process group, so that the shell treats them like the command
-//! alone. Between the two stands the *keeper*, the command's parent. The keeper runs in a Unix session of its own, where
+//! alone. Between the two stands the *keeper*, the command's parent. The keeper runs in a process group of its own, where
 //! no signal of the terminal and no signal to the caller's group reaches it.
 //!
 //! Suppose that the user presses Ctrl-Z, and that the command ignores it. `kv-demo lock` stops, and so do its renewals and
@@ -11,6 +11,7 @@
 //! If `kv-demo lock` is killed, the keeper ends the command with all its child processes, and releases the lock. If the
 //! keeper is killed too, the kernel kills the command.
 
+use core::cell::Cell;
 use core::fmt;
 use core::str::FromStr;
 use std::fs::File;
@@ -23,15 +24,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use kv_config::child::{BlockedSignals, Job, POLL_INTERVAL, helper};
-use nix::sys::signal::{SigEvent, SigSet, SigevNotify, Signal};
+use kv_config::child::{BlockedSignals, Job, POLL_INTERVAL, helper, is_orphaned};
+use nix::sys::signal::{SigEvent, SigSet, SigevNotify, Signal, killpg};
 use nix::sys::timer::{Expiration, Timer, TimerSetTimeFlags};
 use nix::time::ClockId;
-use nix::unistd::{Pid, getppid, getsid, setsid};
+use nix::unistd::{Pid, getpgid, getpgrp, getppid, setpgid, setsid};
 use rumormill_lock::blocking::Client;
 
 use crate::lock::pipes::{self, HeldLock, Update, Verdict, read_boot_clock};
-use crate::lock::runner::announce_end;
+use crate::lock::runner::{Leftovers, announce_end};
 use crate::lock::{CHECK_INTERVAL, LockError};
 
 /// Reason why a command does not start, or is ended.
@@ -41,6 +42,8 @@ const KILLED: &str = "the process that held the lock was killed";
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(250);
 /// Maximum time for which the keeper stays stopped.
 const WATCHDOG_INTERVAL: Duration = Duration::from_millis(250);
+/// Interval at which the keeper checks that a stopped parent still has a shell.
+const SHELL_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Role of a helper process, started by the program itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,7 +97,7 @@ impl Part {
             Self::Keeper(blocked, input, output) => run_keeper(*blocked, *input, *output, client),
             Self::Command(keeper) => {
                 // Until the keeper has left the caller's group, the command could stop or kill it with a signal to the group.
-                while getppid() == *keeper && getsid(Some(*keeper)).is_ok_and(|id| id != *keeper) {
+                while getppid() == *keeper && getpgid(Some(*keeper)).is_ok_and(|id| id != *keeper) {
                     thread::sleep(Duration::from_millis(1));
                 }
                 let source = helper::exec_command(*keeper, Signal::SIGKILL, command, KILLED);
@@ -184,9 +187,10 @@ fn run_keeper(
     let mut command = helper::helper_process(&Part::Command(Pid::this()));
     let mut job = Job::start_with_descendants(&mut command)?;
     SigSet::all().thread_block()?;
-    setsid()?;
+    let lease = Arc::new(Mutex::new(lease));
+    leave_callers_group(&lease)?;
 
-    let (lease, events) = (Arc::new(Mutex::new(lease)), listen(input)?);
+    let events = listen(input)?;
     let session = held.session.clone();
     // The parent process reports an outage, and a keeper must never wait for standard error.
     stand_in(client.clone().on_silence(|_| {}), held, &lease)?;
@@ -200,6 +204,34 @@ fn run_keeper(
     }
     end_session(&session, client);
     Ok(())
+}
+
+/// Moves the keeper to a process group of its own, without changing how the terminal treats the command.
+///
+/// The kernel never stops an *orphaned* group for the terminal, because no shell could resume the group. Ctrl-Z has no effect
+/// there, and a prompt in the background fails. A group is orphaned unless a member has a parent in another group of the
+/// same session, and the keeper is the command's parent.
+fn leave_callers_group(lease: &Arc<Mutex<Lease>>) -> io::Result<()> {
+    let callers_group = getpgrp();
+    // Under `ssh -t HOST COMMAND`, a keeper within the session would let Ctrl-Z stop the command for good.
+    if is_orphaned(callers_group) {
+        setsid()?;
+        return Ok(());
+    }
+    // A keeper outside the session would orphan the group that a command such as `timeout` creates.
+    setpgid(Pid::this(), Pid::this())?;
+    // The kernel hangs up on a stopped group whose shell has died. It now takes the keeper for a shell, so the keeper must do
+    // that, or the lock would be held forever. The last heartbeat identifies a stop.
+    let stop_with_shell = Cell::new(None);
+    repeat_without_parent("shell", lease, SHELL_CHECK_INTERVAL, move |lease| {
+        let stop = Some(lock(lease).last_heartbeat);
+        if !is_orphaned(callers_group) {
+            stop_with_shell.set(stop);
+        } else if stop_with_shell.take() == stop {
+            let _ = killpg(callers_group, Signal::SIGHUP);
+            let _ = killpg(callers_group, Signal::SIGCONT);
+        }
+    })
 }
 
 /// Starts the threads that turn the parent's messages and `SIGCHLD` into events.
@@ -230,7 +262,7 @@ fn supervise(
     lease: &Mutex<Lease>,
     watchdog: &mut Watchdog,
 ) -> io::Result<Option<Verdict>> {
-    let mut is_asked_to_end = false;
+    let mut leftovers = Leftovers::default();
     loop {
         watchdog.restart()?;
         // All waiting events come first, because one of them may extend the lease.
@@ -243,7 +275,7 @@ fn supervise(
                 }
                 KeeperEvent::Update(Update::Deleted) => lock(lease).is_deleted = true,
                 KeeperEvent::Update(Update::Signal(signal)) => {
-                    is_asked_to_end |= signal.is_request_to_end() && !signal.is_from_terminal();
+                    leftovers.on_signal(signal);
                     job.forward(signal);
                 }
                 KeeperEvent::ChildChanged if job.try_wait()?.is_none() => job.reap_orphans(),
@@ -255,18 +287,14 @@ fn supervise(
                 }
             }
         }
-        if let Some(status) = job.try_wait()? {
-            // An interrupted script may leave child processes behind. A script that succeeds may have started a daemon.
-            if !status.success() || is_asked_to_end {
-                job.end();
-            }
-            return Ok(Some(Verdict::Ended(status.into_raw())));
-        }
         let loss = lock(lease).loss();
-        if loss.is_some() {
+        if let Some(status) = job.try_wait()? {
+            if leftovers.settle(job, status, loss.is_none()) {
+                return Ok(Some(Verdict::Ended(status.into_raw())));
+            }
+        } else if let Some(loss) = loss {
             announce_end("the lock is lost");
-            job.end();
-            return Ok(loss);
+            return Ok(Some(if job.end() { loss } else { Verdict::Survived }));
         }
     }
 }

@@ -177,7 +177,8 @@ impl LockedCommand {
         let (acquired, mut is_asked_to_end) = (Clock::start(), false);
         let ending = loop {
             if let Ok(Wakeup::Signal(signal)) = wakeups.recv_timeout(POLL_INTERVAL) {
-                is_asked_to_end |= signal.is_request_to_end();
+                // A command may handle Ctrl-C and do its work all the same, so its exit status decides about the hold.
+                is_asked_to_end |= signal.is_request_to_end() && !signal.is_from_terminal();
                 runner.forward(signal);
             }
             let is_deleted = state.is_deleted.load(Ordering::SeqCst);
@@ -205,6 +206,9 @@ impl LockedCommand {
             Ending::Deleted => {
                 Err(LockError::Lost("its key was deleted, and the command was ended"))
             }
+            Ending::Survived => Err(LockError::Lost(
+                "the command could not be ended and may still run: if it runs as another user, start `kv-demo lock` as that user or with sudo",
+            )),
         }
     }
 

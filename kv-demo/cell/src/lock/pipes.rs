@@ -43,6 +43,8 @@ pub(crate) enum Verdict {
     Expired,
     /// The keeper has ended the command, because the lock's key was deleted.
     Deleted,
+    /// The lock is lost, but the keeper could not end all processes of the command.
+    Survived,
 }
 
 /// Reads `CLOCK_BOOTTIME`, which is the same for all processes and keeps counting while the machine is suspended.

@@ -4,14 +4,22 @@
 //! stopped or killed. On other systems this process does so itself.
 
 use std::process::ExitStatus;
+use std::time::Duration;
 
-use kv_config::child::Signal;
+use kv_config::child::{Job, Signal};
 use kv_config::terminal::tell;
+use rumormill_mio::Clock;
 
 #[cfg(not(target_os = "linux"))]
 pub(super) use self::direct::DirectRunner as Runner;
 #[cfg(target_os = "linux")]
 pub(super) use self::kept::KeeperRunner as Runner;
+
+/// Time for which the remaining processes of a failed command may finish, such as a `tee` that writes its log.
+const GRACE_AFTER_FAILURE: Duration = Duration::from_secs(1);
+/// Time for which the remaining processes of a successful command stay under the lock. A command may exit at Ctrl-C before
+/// the news of that signal has arrived.
+const GRACE_AFTER_SUCCESS: Duration = Duration::from_millis(250);
 
 /// An event that wakes the thread which waits for the command.
 #[derive(Debug)]
@@ -31,12 +39,46 @@ pub(super) enum Ending {
     Expired,
     /// The command was ended, because the lock's key was deleted.
     Deleted,
+    /// The lock is lost, but a process of the command could not be ended.
+    Survived,
+}
+
+/// Decides about the processes that a command leaves behind. An interrupted or failed script may leave workers, which must
+/// not outlast the lock. A script that succeeds may have started a daemon.
+#[derive(Debug, Default)]
+pub(crate) struct Leftovers {
+    is_asked_to_end: bool,
+    since_exit: Option<Clock>,
+}
+
+impl Leftovers {
+    /// Takes note of a signal for the command.
+    pub(crate) const fn on_signal(&mut self, signal: Signal) {
+        self.is_asked_to_end |= signal.is_request_to_end();
+    }
+
+    /// Ends or releases the processes of a command that has ended. Returns false while they get more time under the lock.
+    pub(crate) fn settle(&mut self, job: &mut Job, status: ExitStatus, is_held: bool) -> bool {
+        if job.is_gone() {
+            return true;
+        }
+        let is_interrupted = self.is_asked_to_end || status.code().is_none();
+        let grace = if status.success() { GRACE_AFTER_SUCCESS } else { GRACE_AFTER_FAILURE };
+        let waited = self.since_exit.get_or_insert_with(Clock::start).now();
+        if is_held && !is_interrupted && Duration::from_micros(waited.as_micros()) < grace {
+            return false;
+        }
+        if is_interrupted || !status.success() {
+            job.end();
+        }
+        true
+    }
 }
 
 /// Prints why the command is being ended, without waiting. Standard error may be a pipe that a pager does not read, and
 /// that must not delay the end of the command.
 pub(crate) fn announce_end(reason: &'static str) {
-    let print = move || tell(format!("kv-demo: {reason}: the command is ended"));
+    let print = move || tell(format!("kv-demo: {reason}: the command is being ended"));
     let _ = std::thread::Builder::new().spawn(print);
 }
 
@@ -139,6 +181,7 @@ mod kept {
                 Verdict::Ended(status) => Ending::Finished(ExitStatus::from_raw(status)),
                 Verdict::Expired => Ending::Expired,
                 Verdict::Deleted => Ending::Deleted,
+                Verdict::Survived => Ending::Survived,
             }))
         }
 
@@ -164,13 +207,13 @@ mod direct {
     use rumormill_lock::blocking::Session;
 
     use super::super::{KEY, LockedCommand, TOKEN};
-    use super::{Ending, Wakeup, announce_end};
+    use super::{Ending, Leftovers, Wakeup, announce_end};
 
     /// A command that is a child of this process, and survives if this process is killed.
     #[derive(Debug)]
     pub(crate) struct DirectRunner {
         job: Job,
-        is_asked_to_end: bool,
+        leftovers: Leftovers,
     }
 
     impl DirectRunner {
@@ -183,11 +226,11 @@ mod direct {
             let mut command = Command::new(&locked.command[0]);
             command.args(&locked.command[1..]).env(TOKEN, token.to_string()).env(KEY, &locked.key);
             let job = Job::start_with_descendants(&mut command)?;
-            Ok(Self { job, is_asked_to_end: false })
+            Ok(Self { job, leftovers: Leftovers::default() })
         }
 
         pub(in super::super) fn forward(&mut self, signal: Signal) {
-            self.is_asked_to_end |= signal.is_request_to_end() && !signal.is_from_terminal();
+            self.leftovers.on_signal(signal);
             self.job.forward(signal);
         }
 
@@ -198,18 +241,18 @@ mod direct {
             is_deleted: bool,
         ) -> io::Result<Option<Ending>> {
             let job = &mut self.job;
+            let is_held = !is_deleted && session.standing() == Standing::Safe;
             if let Some(status) = job.try_wait()? {
-                // An interrupted script may leave child processes behind.
-                if !status.success() || self.is_asked_to_end {
-                    job.end();
-                }
-                return Ok(Some(Ending::Finished(status)));
+                let is_settled = self.leftovers.settle(job, status, is_held);
+                return Ok(is_settled.then_some(Ending::Finished(status)));
             }
-            if !is_deleted && session.standing() == Standing::Safe {
+            if is_held {
                 return Ok(None);
             }
             announce_end("the lock is lost");
-            job.end();
+            if !job.end() {
+                return Ok(Some(Ending::Survived));
+            }
             Ok(Some(if is_deleted { Ending::Deleted } else { Ending::Expired }))
         }
     }

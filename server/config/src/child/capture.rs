@@ -9,13 +9,18 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::process::Child;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::Group;
 
 /// Maximum time to wait for the end of the output after the command has ended. Only a daemon that the command has
 /// started can keep the pipes open for longer.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
+/// Maximum time for which a command's process group outlives the command. A daemon that the command has started with
+/// `setsid daemon &` may not have left the group yet.
+const DETACH_TIMEOUT: Duration = Duration::from_millis(100);
+/// Interval at which the group is checked during that time.
+const DETACH_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The process groups of the running commands. `None` once this process is exiting.
 static RUNNING: Mutex<Option<BTreeSet<u32>>> = Mutex::new(Some(BTreeSet::new()));
@@ -42,6 +47,16 @@ impl RunningGroup {
         let id = child.id().ok_or_else(|| io::Error::other("the command has no process id"))?;
         groups.insert(id);
         Ok((child, Self(id)))
+    }
+
+    /// Kills the processes that stay in the group after the command has exited.
+    async fn end(self) {
+        let emptied = async {
+            while !Group(self.0).is_empty() {
+                sleep(DETACH_INTERVAL).await;
+            }
+        };
+        let _ = timeout(DETACH_TIMEOUT, emptied).await;
     }
 }
 
@@ -78,10 +93,14 @@ pub async fn capture_output(
             let _ = tokio::join!(out, read_start(stderr, len_max, &mut err));
         });
         tokio::select! {
-            () = &mut reading => child.wait().await?,
+            () = &mut reading => {
+                let status = child.wait().await?;
+                group.end().await;
+                status
+            }
             status = child.wait() => {
                 // A process in the background would keep the pipes open.
-                drop(group);
+                group.end().await;
                 let _ = timeout(DRAIN_TIMEOUT, reading).await;
                 status?
             }

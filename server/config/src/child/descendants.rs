@@ -3,7 +3,9 @@
 
 use std::fs;
 
-use nix::unistd::Pid;
+use nix::errno::Errno;
+use nix::sys::wait::{Id, WaitPidFlag, waitid};
+use nix::unistd::{Pid, getpgid, getsid};
 
 /// A process with its parent and its process group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,6 +13,7 @@ struct Process {
     id: Pid,
     parent: Pid,
     group: Pid,
+    is_stopped: bool,
 }
 
 impl Process {
@@ -23,7 +26,8 @@ impl Process {
         let stat = String::from_utf8_lossy(stat);
         let (_, behind_name) = stat.rsplit_once(") ")?;
         let mut ids = behind_name.split(' ').skip(1).map(|id| id.parse().ok().map(Pid::from_raw));
-        Some(Self { id, parent: ids.next()??, group: ids.next()?? })
+        let is_stopped = behind_name.starts_with('T');
+        Some(Self { id, parent: ids.next()??, group: ids.next()??, is_stopped })
     }
 }
 
@@ -62,6 +66,38 @@ pub(super) fn children() -> Vec<Pid> {
     read_all().iter().filter(|process| process.parent == own).map(|child| child.id).collect()
 }
 
+/// Returns whether a member of a process group is stopped.
+pub(super) fn has_stopped_member(group: Pid) -> bool {
+    read_all().iter().any(|process| process.group == group && process.is_stopped)
+}
+
+/// Returns whether this process has a child, running or not yet reaped. Unlike a search of `/proc`, this takes one call.
+pub(super) fn has_children() -> bool {
+    let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
+    waitid(Id::All, flags) != Err(Errno::ECHILD)
+}
+
+/// Returns whether no shell could resume a process group, because no member has a parent in another group of the same
+/// session. This process must be in that session, and does not count as such a parent.
+#[must_use]
+pub fn is_orphaned(group: Pid) -> bool {
+    let (own, session) = (Pid::this(), getsid(None));
+    // No shell with job control puts a job into the group of the session's leader.
+    if session == Ok(group) {
+        return true;
+    }
+    let has_shell = |Process { parent, group: its_group, .. }: Process| {
+        // The id 0 stands for a parent outside the container.
+        its_group == group
+            && parent.as_raw() != 0
+            && parent != own
+            && getpgid(Some(parent)) != Ok(group)
+            && getsid(Some(parent)) == session
+    };
+    // The group's leader is usually the shell's child, which saves the search.
+    !Process::read(group).is_some_and(has_shell) && !read_all().into_iter().any(has_shell)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -70,7 +106,7 @@ mod tests {
     fn process_names_may_contain_any_bytes() {
         let [id, parent, group] = [7, 3, 6].map(Pid::from_raw);
         let parsed = Process::parse(id, b"7 (sh\xc3) S 5 (x) R 3 6 7");
-        assert_eq!(parsed, Some(Process { id, parent, group }));
+        assert_eq!(parsed, Some(Process { id, parent, group, is_stopped: false }));
         assert_eq!(Process::parse(id, b"7 (sh"), None);
     }
 }

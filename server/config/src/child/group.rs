@@ -57,6 +57,10 @@ impl Group {
 impl Group {
     pub(super) fn request_for(_: &mut Command) {}
 
+    pub(super) const fn is_empty(self) -> bool {
+        true
+    }
+
     /// Does nothing.
     pub fn kill(self) {}
 

@@ -113,8 +113,8 @@ impl Job {
         self.child.stdin.take()
     }
 
-    /// Returns the command's exit status, if it has ended. Call this regularly for a command in a group of its own, because
-    /// the call also answers the command's need for the terminal.
+    /// Returns the command's exit status, if it has ended. Call this regularly, because the call also answers the
+    /// command's need for the terminal.
     ///
     /// # Errors
     ///
@@ -124,22 +124,31 @@ impl Job {
             self.status = match self.group() {
                 #[cfg(unix)]
                 Some(group) => self.control.try_wait(group.id())?,
+                #[cfg(target_os = "linux")]
+                None => {
+                    let status = self.child.try_wait()?;
+                    self.control.follow_wrapped(self.pid(), status);
+                    status
+                }
+                #[cfg(not(target_os = "linux"))]
                 _ => self.child.try_wait()?,
             };
         }
         Ok(self.status)
     }
 
-    /// Ends all processes of the job, first with SIGTERM, and after [`KILL_AFTER`] with SIGKILL.
-    pub fn end(&mut self) {
+    /// Ends all processes of the job, first with SIGTERM, and after [`KILL_AFTER`] with SIGKILL. Returns false if a
+    /// process remains, as one of another user does.
+    pub fn end(&mut self) -> bool {
         self.terminate();
         let clock = Clock::start();
         loop {
             // The command itself may end before its child processes do.
             let _ = self.try_wait();
             let waited = Duration::from_micros(clock.now().as_micros());
-            if self.is_gone() || waited >= 2 * KILL_AFTER {
-                return;
+            let is_gone = self.is_gone();
+            if is_gone || waited >= 2 * KILL_AFTER {
+                return is_gone;
             }
             // Repeated, because the remaining processes may start new ones meanwhile.
             if waited >= KILL_AFTER {
@@ -176,10 +185,14 @@ mod unix {
     use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
     use nix::unistd::{Pid, getpgid, getpgrp};
 
-    #[cfg(target_os = "linux")]
-    use super::super::descendants;
     use super::super::terminal::TerminalLoan;
+    #[cfg(target_os = "linux")]
+    use super::super::{descendants, terminal::is_foreground};
     use super::{Job, Scope, Signal};
+
+    /// Minimum time between two searches for a stopped process, each of which reads all of `/proc`.
+    #[cfg(target_os = "linux")]
+    const SEARCH_INTERVAL_MICROS: u64 = 200_000;
 
     /// The relation of a command to the terminal.
     #[derive(Debug)]
@@ -189,11 +202,55 @@ mod unix {
         /// Whether the command is stopped until it gets the terminal.
         needs_terminal: bool,
         loan: Option<TerminalLoan>,
+        #[cfg(target_os = "linux")]
+        since_search: super::Clock,
     }
 
     impl JobControl {
         pub(super) fn new() -> Self {
-            Self { callers_group: getpgrp(), needs_terminal: false, loan: None }
+            Self {
+                callers_group: getpgrp(),
+                needs_terminal: false,
+                loan: None,
+                #[cfg(target_os = "linux")]
+                since_search: super::Clock::start(),
+            }
+        }
+
+        /// Lends the terminal to a command that has left the caller's group and prompts the user.
+        ///
+        /// `timeout` creates a group, which is in the foreground only if the shell has started `timeout` directly. A prompt
+        /// stops the child of `timeout` but not `timeout` itself, so `waitpid` would not report the stop.
+        #[cfg(target_os = "linux")]
+        pub(super) fn follow_wrapped(&mut self, command: Pid, status: Option<ExitStatus>) {
+            if let Some(status) = status {
+                return self.end_loan(status.signal().and_then(|number| number.try_into().ok()));
+            }
+            if self.since_search.now().as_micros() < SEARCH_INTERVAL_MICROS {
+                return;
+            }
+            self.since_search = super::Clock::start();
+            // Ctrl-Z during a loan is undone, because the shell does not know the command's group.
+            if getpgid(Some(command)) == Ok(command)
+                && (self.loan.is_some() || is_foreground(self.callers_group))
+                && descendants::has_stopped_member(command)
+            {
+                self.lend_terminal(command);
+            }
+        }
+
+        fn lend_terminal(&mut self, group: Pid) {
+            // An earlier loan has ended if the shell has taken the terminal meanwhile.
+            self.loan = None;
+            self.loan = TerminalLoan::grant(self.callers_group, group);
+        }
+
+        /// Takes the terminal back from a command that has exited, or that `signal` has killed.
+        fn end_loan(&mut self, signal: Option<signal::Signal>) {
+            // While the command has the terminal, Ctrl-C reaches neither this process nor a calling script.
+            if self.loan.take().is_some() && matches!(signal, Some(SIGINT | SIGQUIT)) {
+                let _ = killpg(self.callers_group, signal);
+            }
         }
 
         /// Returns the exit status of the leader of a process group, and handles its stops as a shell would.
@@ -203,10 +260,7 @@ mod unix {
                     return Ok(Some(ExitStatus::from_raw(code << 8)));
                 }
                 Ok(WaitStatus::Signaled(_, signal, _)) => {
-                    // While the command has the terminal, Ctrl-C reaches neither this process nor a calling script.
-                    if self.loan.take().is_some() && matches!(signal, SIGINT | SIGQUIT) {
-                        let _ = killpg(self.callers_group, signal);
-                    }
+                    self.end_loan(Some(signal));
                     return Ok(Some(ExitStatus::from_raw(signal as i32)));
                 }
                 Ok(WaitStatus::Stopped(_, SIGTTIN | SIGTTOU)) => self.needs_terminal = true,
@@ -216,9 +270,7 @@ mod unix {
                 Err(error) => return Err(error.into()),
             }
             if self.needs_terminal {
-                // An earlier loan has ended if the shell has taken the terminal meanwhile.
-                self.loan = None;
-                self.loan = TerminalLoan::grant(leader);
+                self.lend_terminal(leader);
                 self.needs_terminal = self.loan.is_none();
             }
             Ok(None)
@@ -247,7 +299,7 @@ mod unix {
         /// Reaps the adopted orphans that have ended.
         pub fn reap_orphans(&self) {
             #[cfg(target_os = "linux")]
-            if self.scope == Scope::Descendants {
+            if self.scope == Scope::Descendants && descendants::has_children() {
                 let is_orphan = |&child: &Pid| child != self.pid() || self.status.is_some();
                 for orphan in descendants::children().into_iter().filter(is_orphan) {
                     let _ = waitpid(orphan, Some(WaitPidFlag::WNOHANG));
@@ -255,7 +307,7 @@ mod unix {
             }
         }
 
-        fn pid(&self) -> Pid {
+        pub(super) fn pid(&self) -> Pid {
             Pid::from_raw(self.id().cast_signed())
         }
 
@@ -286,14 +338,16 @@ mod unix {
             }
         }
 
-        pub(super) fn is_gone(&self) -> bool {
+        /// Returns whether all processes of the job have ended.
+        #[must_use]
+        pub fn is_gone(&self) -> bool {
             self.reap_orphans();
             self.status.is_some()
                 && match self.scope {
                     Scope::Command => true,
                     Scope::Group => self.group().is_none_or(super::Group::is_empty),
                     #[cfg(target_os = "linux")]
-                    Scope::Descendants => descendants::of_this_process().is_empty(),
+                    Scope::Descendants => !descendants::has_children(),
                 }
         }
     }
@@ -314,7 +368,9 @@ impl Job {
         let _ = self.child.kill();
     }
 
-    const fn is_gone(&self) -> bool {
+    /// Returns whether the command has ended.
+    #[must_use]
+    pub const fn is_gone(&self) -> bool {
         self.status.is_some()
     }
 }

@@ -13,7 +13,7 @@
 //! | `group.rs` | the process group of a command that has its own |
 //! | `terminal.rs` | lends the terminal to such a group for a prompt |
 //! | `capture.rs` | runs a command for its output |
-//! | `descendants.rs` | finds the processes that have left a command's group (Linux) |
+//! | `descendants.rs` | finds the processes that have left a command's group, and inspects groups (Linux) |
 //! | `helper.rs` | helper processes that clean up after a killed wrapper (Linux) |
 
 mod capture;
@@ -28,6 +28,8 @@ mod signals;
 mod terminal;
 
 pub use capture::{capture_output, kill_captured_commands};
+#[cfg(target_os = "linux")]
+pub use descendants::is_orphaned;
 pub use group::Group;
 pub use job::{Job, KILL_AFTER, POLL_INTERVAL};
 #[cfg(target_os = "linux")]

@@ -183,8 +183,8 @@ fn install_handlers() -> io::Result<()> {
     use nix::sys::signal::Signal::{SIGINT, SIGQUIT, SIGWINCH};
 
     crate::signals::on_each(&RECEIVED, |signal| {
-        let is_from_terminal =
-            matches!(signal, SIGINT | SIGQUIT | SIGWINCH) && super::terminal::is_foreground();
+        let is_from_terminal = matches!(signal, SIGINT | SIGQUIT | SIGWINCH)
+            && super::terminal::is_foreground(nix::unistd::getpgrp());
         dispatch(Signal::new(signal, is_from_terminal, false));
     })
 }

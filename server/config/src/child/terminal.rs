@@ -7,31 +7,32 @@
 use std::fs::File;
 
 use nix::sys::signal::{SigSet, SigmaskHow, Signal, killpg};
-use nix::unistd::{Pid, getpgrp, tcgetpgrp, tcsetpgrp};
+use nix::unistd::{Pid, tcgetpgrp, tcsetpgrp};
 
-/// Returns the controlling terminal if this process is in its foreground group.
-fn open_in_foreground() -> Option<File> {
-    File::open("/dev/tty").ok().filter(|terminal| tcgetpgrp(terminal) == Ok(getpgrp()))
+/// Returns the controlling terminal if `group` is in its foreground.
+fn open_in_foreground(group: Pid) -> Option<File> {
+    File::open("/dev/tty").ok().filter(|terminal| tcgetpgrp(terminal) == Ok(group))
 }
 
-pub(super) fn is_foreground() -> bool {
-    open_in_foreground().is_some()
+pub(super) fn is_foreground(group: Pid) -> bool {
+    open_in_foreground(group).is_some()
 }
 
 /// The terminal while another group is in its foreground. Dropping the loan takes the terminal back.
 #[derive(Debug)]
 pub(super) struct TerminalLoan {
     terminal: File,
+    lender: Pid,
     borrower: Pid,
 }
 
 impl TerminalLoan {
-    /// Moves a stopped group to the foreground and continues it. Returns `None` while this process is in the background.
-    pub(super) fn grant(group: Pid) -> Option<Self> {
-        let terminal = open_in_foreground()?;
-        tcsetpgrp(&terminal, group).ok()?;
-        let _ = killpg(group, Signal::SIGCONT);
-        Some(Self { terminal, borrower: group })
+    /// Moves a stopped group to the foreground and continues it. Returns `None` while the lender is in the background.
+    pub(super) fn grant(lender: Pid, borrower: Pid) -> Option<Self> {
+        let terminal = open_in_foreground(lender)?;
+        tcsetpgrp(&terminal, borrower).ok()?;
+        let _ = killpg(borrower, Signal::SIGCONT);
+        Some(Self { terminal, lender, borrower })
     }
 }
 
@@ -44,9 +45,9 @@ impl Drop for TerminalLoan {
         // Without blocking this signal, a background process that calls `tcsetpgrp` would be stopped.
         let blocked = SigSet::from(Signal::SIGTTOU).thread_swap_mask(SigmaskHow::SIG_BLOCK);
         let Ok(mask) = blocked else { return };
-        let _ = tcsetpgrp(&self.terminal, getpgrp());
+        let _ = tcsetpgrp(&self.terminal, self.lender);
         let _ = mask.thread_set_mask();
-        // A pager in this group was stopped if it has used the terminal meanwhile.
-        let _ = killpg(getpgrp(), Signal::SIGCONT);
+        // A pager in the lender's group was stopped if it has used the terminal meanwhile.
+        let _ = killpg(self.lender, Signal::SIGCONT);
     }
 }
