@@ -3,8 +3,6 @@
 
 pub mod backup;
 pub mod chubbygo;
-#[cfg(target_os = "linux")]
-pub mod keeper;
 mod keys;
 pub mod lock;
 mod members;

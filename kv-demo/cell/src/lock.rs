@@ -2,8 +2,11 @@
 
 mod error;
 #[cfg(target_os = "linux")]
-pub(crate) mod pipes;
-pub(crate) mod runner;
+pub mod keeper;
+mod leftovers;
+#[cfg(target_os = "linux")]
+mod pipes;
+mod runner;
 
 use std::io::{self, IsTerminal as _};
 use std::process::ExitStatus;
@@ -24,7 +27,7 @@ use rumormill_lock::blocking::{Client, Mode, Session};
 use rumormill_mio::Clock;
 
 #[cfg(target_os = "linux")]
-use crate::keeper::Part;
+use self::keeper::Part;
 pub use error::LockError;
 use runner::{Ending, Runner, Wakeup};
 
@@ -35,7 +38,7 @@ pub const KEY: &str = "LOCK_KEY";
 
 /// Interval at which the cell is asked whether the lock is still held. The session does not report that its
 /// key was deleted.
-pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Exit code of an interrupted process.
 pub(crate) const EXIT_INTERRUPTED: i32 = 130;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 #[cfg(target_os = "linux")]
-use kv_cell::keeper::Part;
+use kv_cell::lock::keeper::Part;
 use kv_cell::lock::{LockError, LockedCommand};
 use rumormill_lock::blocking::Mode;
 

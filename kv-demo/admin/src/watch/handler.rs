@@ -124,7 +124,7 @@ impl Running {
         } else if asks_to_end {
             self.ending = Some(signal);
         } else {
-            group.forward(signal);
+            signal.forward_to(group);
         }
     }
 }

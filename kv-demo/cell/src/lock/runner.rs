@@ -1,25 +1,16 @@
 //! Runs the command of `kv-demo lock`, and ends it if the lock is lost.
 //!
-//! On Linux a [keeper](crate::keeper) does both, so that the command cannot outlast the lock even if this process is
+//! On Linux a [keeper](super::keeper) does both, so that the command cannot outlast the lock even if this process is
 //! stopped or killed. On other systems this process does so itself.
 
 use std::process::ExitStatus;
-use std::time::Duration;
 
-use kv_config::child::{Job, Signal};
-use kv_config::terminal::tell;
-use rumormill_mio::Clock;
+use kv_config::child::Signal;
 
 #[cfg(not(target_os = "linux"))]
 pub(super) use self::direct::DirectRunner as Runner;
 #[cfg(target_os = "linux")]
 pub(super) use self::kept::KeeperRunner as Runner;
-
-/// Time for which the remaining processes of a failed command may finish, such as a `tee` that writes its log.
-const GRACE_AFTER_FAILURE: Duration = Duration::from_secs(1);
-/// Time for which the remaining processes of a successful command stay under the lock. A command may exit at Ctrl-C before
-/// the news of that signal has arrived.
-const GRACE_AFTER_SUCCESS: Duration = Duration::from_millis(250);
 
 /// An event that wakes the thread which waits for the command.
 #[derive(Debug)]
@@ -43,45 +34,6 @@ pub(super) enum Ending {
     Survived,
 }
 
-/// Decides about the processes that a command leaves behind. An interrupted or failed script may leave workers, which must
-/// not outlast the lock. A script that succeeds may have started a daemon.
-#[derive(Debug, Default)]
-pub(crate) struct Leftovers {
-    is_asked_to_end: bool,
-    since_exit: Option<Clock>,
-}
-
-impl Leftovers {
-    /// Takes note of a signal for the command.
-    pub(crate) const fn on_signal(&mut self, signal: Signal) {
-        self.is_asked_to_end |= signal.is_request_to_end();
-    }
-
-    /// Ends or releases the processes of a command that has ended. Returns false while they get more time under the lock.
-    pub(crate) fn settle(&mut self, job: &mut Job, status: ExitStatus, is_held: bool) -> bool {
-        if job.is_gone() {
-            return true;
-        }
-        let is_interrupted = self.is_asked_to_end || status.code().is_none();
-        let grace = if status.success() { GRACE_AFTER_SUCCESS } else { GRACE_AFTER_FAILURE };
-        let waited = self.since_exit.get_or_insert_with(Clock::start).now();
-        if is_held && !is_interrupted && Duration::from_micros(waited.as_micros()) < grace {
-            return false;
-        }
-        if is_interrupted || !status.success() {
-            job.end();
-        }
-        true
-    }
-}
-
-/// Prints why the command is being ended, without waiting. Standard error may be a pipe that a pager does not read, and
-/// that must not delay the end of the command.
-pub(crate) fn announce_end(reason: &'static str) {
-    let print = move || tell(format!("kv-demo: {reason}: the command is being ended"));
-    let _ = std::thread::Builder::new().spawn(print);
-}
-
 #[cfg(target_os = "linux")]
 mod kept {
     use std::io::{self, BufReader, PipeWriter};
@@ -95,10 +47,10 @@ mod kept {
     use nix::unistd::dup;
     use rumormill_lock::blocking::Session;
 
+    use super::super::keeper::Part;
     use super::super::pipes::{self, HeldLock, Update, Verdict, read_boot_clock};
     use super::super::{KEY, LockedCommand, TOKEN};
     use super::{Ending, Wakeup};
-    use crate::keeper::Part;
 
     /// A keeper with the command below it.
     #[derive(Debug)]
@@ -206,8 +158,9 @@ mod direct {
     use rumormill_lock::Standing;
     use rumormill_lock::blocking::Session;
 
+    use super::super::leftovers::{Leftovers, announce_end};
     use super::super::{KEY, LockedCommand, TOKEN};
-    use super::{Ending, Leftovers, Wakeup, announce_end};
+    use super::{Ending, Wakeup};
 
     /// A command that is a child of this process, and survives if this process is killed.
     #[derive(Debug)]

@@ -1,10 +1,8 @@
 //! Runs a command for its exit status and its output.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::pin::pin;
 use std::process::{Command, ExitStatus, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncReadExt as _};
@@ -12,6 +10,7 @@ use tokio::process::Child;
 use tokio::time::{sleep, timeout};
 
 use super::Group;
+use super::running::running;
 
 /// Maximum time to wait for the end of the output after the command has ended. Only a daemon that the command has
 /// started can keep the pipes open for longer.
@@ -21,19 +20,6 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 const DETACH_TIMEOUT: Duration = Duration::from_millis(100);
 /// Interval at which the group is checked during that time.
 const DETACH_INTERVAL: Duration = Duration::from_millis(5);
-
-/// The process groups of the running commands. `None` once this process is exiting.
-static RUNNING: Mutex<Option<BTreeSet<u32>>> = Mutex::new(Some(BTreeSet::new()));
-
-fn running() -> MutexGuard<'static, Option<BTreeSet<u32>>> {
-    RUNNING.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Kills all commands of [`capture_output`], and lets no more start. Call this before the process exits, because an exit
-/// drops no futures.
-pub fn kill_captured_commands() {
-    running().take().into_iter().flatten().for_each(|id| Group(id).kill());
-}
 
 /// The process group of a running command, which is killed when this value is dropped.
 struct RunningGroup(u32);

@@ -3,11 +3,9 @@
 use std::process::Command;
 
 #[cfg(unix)]
-use nix::sys::signal::{Signal::SIGKILL, kill, killpg};
+use nix::sys::signal::{Signal::SIGKILL, killpg};
 #[cfg(unix)]
 use nix::unistd::Pid;
-
-use super::Signal;
 
 /// A process group that a command leads. Errors of signals are ignored, since the processes may have ended already.
 /// Windows has no such groups, so all methods do nothing there.
@@ -37,19 +35,9 @@ impl Group {
         // The descendants can be found only while their parents are alive.
         #[cfg(target_os = "linux")]
         for process in super::descendants::of_group(self.id()) {
-            let _ = kill(process, SIGKILL);
+            let _ = nix::sys::signal::kill(process, SIGKILL);
         }
         let _ = killpg(self.id(), SIGKILL);
-    }
-
-    /// Sends a signal to the command, or to all members if the signal has come from the terminal.
-    pub fn forward(self, signal: Signal) {
-        let Some(forwarded) = signal.to_forward() else { return };
-        let _ = if signal.is_from_terminal() {
-            killpg(self.id(), forwarded)
-        } else {
-            kill(self.id(), forwarded)
-        };
     }
 }
 
@@ -63,7 +51,4 @@ impl Group {
 
     /// Does nothing.
     pub fn kill(self) {}
-
-    /// Does nothing.
-    pub fn forward(self, _: Signal) {}
 }

@@ -13,6 +13,7 @@
 //! | `group.rs` | the process group of a command that has its own |
 //! | `terminal.rs` | lends the terminal to such a group for a prompt |
 //! | `capture.rs` | runs a command for its output |
+//! | `running.rs` | kills such commands when this process exits |
 //! | `descendants.rs` | finds the processes that have left a command's group, and inspects groups (Linux) |
 //! | `helper.rs` | helper processes that clean up after a killed wrapper (Linux) |
 
@@ -23,15 +24,17 @@ mod group;
 #[cfg(target_os = "linux")]
 pub mod helper;
 mod job;
+mod running;
 mod signals;
 #[cfg(unix)]
 mod terminal;
 
-pub use capture::{capture_output, kill_captured_commands};
+pub use capture::capture_output;
 #[cfg(target_os = "linux")]
 pub use descendants::is_orphaned;
 pub use group::Group;
 pub use job::{Job, KILL_AFTER, POLL_INTERVAL};
+pub use running::kill_captured_commands;
 #[cfg(target_os = "linux")]
 pub use signals::BlockedSignals;
 pub use signals::{Signal, exit_as, intercept_signals, on_signal};

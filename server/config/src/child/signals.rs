@@ -87,6 +87,24 @@ impl Signal {
         std::process::exit(EXIT_SIGNALLED + self.number)
     }
 
+    /// Sends the signal to the command that leads `group`, or to all members if the signal has come from the terminal.
+    #[cfg(unix)]
+    pub fn forward_to(self, group: super::Group) {
+        use nix::sys::signal::{kill, killpg};
+
+        let Some(signal) = self.to_forward() else { return };
+        // An error means that the command has ended already.
+        let _ = if self.is_from_terminal {
+            killpg(group.id(), signal)
+        } else {
+            kill(group.id(), signal)
+        };
+    }
+
+    /// Does nothing, because Windows has no process groups.
+    #[cfg(not(unix))]
+    pub fn forward_to(self, _: super::Group) {}
+
     /// Does what the signal would do to a process without handlers.
     pub fn act_by_default(self) {
         if self.is_fatal {

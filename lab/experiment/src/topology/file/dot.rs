@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use super::attribute::Attributes;
 use super::delay::LinkDelay;
+use super::link_attributes::Attributes;
 use super::problem::{EdgeListProblem, Found, line_at};
 use super::raw::{Node, Raw};
 

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use quick_xml::escape::unescape;
 
-use super::attribute::Attributes;
+use super::link_attributes::Attributes;
 use super::problem::{EdgeListProblem, Found, line_at};
 use super::raw::Raw;
 

@@ -8,8 +8,8 @@ use quick_xml::escape::resolve_predefined_entity;
 use quick_xml::events::{BytesStart, Event};
 use quick_xml::reader::Reader;
 
-use super::attribute::Attributes;
 use super::delay::LinkDelay;
+use super::link_attributes::Attributes;
 use super::problem::{EdgeListProblem, Found, line_at};
 use super::raw::{Node, Raw};
 

@@ -9,7 +9,7 @@
 //! | `nodes` | configuration files of nodes |
 //! | `graphml`, `gml`, `dot`, `numbered` | GraphML; GML; DOT; Pajek, Matrix Market and METIS |
 //! | `records`, `fields`, `delay`, `number` | rows of a table; fields of a line; delays of links; numbers of all countries |
-//! | `attribute` | names of columns and attributes, and the choice of the one with the delay |
+//! | `attribute`, `link_attributes` | names of columns and attributes; the choice of a link's attribute with the delay |
 //! | `raw` | parsed contents of any format |
 //! | `build`, `fit`, `groups` | construction of the graph; permitted reductions; connected components |
 //! | `written` | writing a graph |
@@ -35,6 +35,7 @@ mod form;
 mod gml;
 mod graphml;
 mod groups;
+mod link_attributes;
 mod list;
 mod matrix;
 mod nodes;

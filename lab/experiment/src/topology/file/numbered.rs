@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::attribute::Attributes;
 use super::delay;
 use super::fields::words;
+use super::link_attributes::Attributes;
 use super::problem::{EdgeListProblem, Found};
 use super::raw::{Node, Raw};
 use crate::topology::NODES_MAX;

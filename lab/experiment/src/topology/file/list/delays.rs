@@ -6,8 +6,9 @@ use std::collections::BTreeSet;
 use kv_config::terminal::escape;
 
 use super::sheet::{Row, Sheet};
-use crate::topology::file::attribute::{Attribute, Attributes};
+use crate::topology::file::attribute::Attribute;
 use crate::topology::file::delay::{self, DelayFault, LinkDelay};
+use crate::topology::file::link_attributes::Attributes;
 use crate::topology::file::number::DecimalSigns;
 use crate::topology::file::problem::{EdgeListProblem, shortened};
 use crate::topology::file::raw::Raw;

@@ -31,9 +31,9 @@ use nix::time::ClockId;
 use nix::unistd::{Pid, getpgid, getpgrp, getppid, setpgid, setsid};
 use rumormill_lock::blocking::Client;
 
-use crate::lock::pipes::{self, HeldLock, Update, Verdict, read_boot_clock};
-use crate::lock::runner::{Leftovers, announce_end};
-use crate::lock::{CHECK_INTERVAL, LockError};
+use super::leftovers::{Leftovers, announce_end};
+use super::pipes::{self, HeldLock, Update, Verdict, read_boot_clock};
+use super::{CHECK_INTERVAL, LockError};
 
 /// Reason why a command does not start, or is ended.
 const KILLED: &str = "the process that held the lock was killed";
