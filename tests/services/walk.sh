@@ -133,7 +133,7 @@ all_see "a service that died alone" 127.0.0.3
 
 # Two hosts on that wire, which have no address of each other.
 "$kv" keygen >keys
-found() { "$kv" node --in-memory --name "$1" --bind "$2" --http 127.0.0.1:8501 --join lan --label lan --encrypt-key-file keys >/dev/null 2>"lan-$1.log"; }
+found() { "$kv" node --in-memory --name "$1" --bind "$2" --http "$2:8501" --insecure http --join lan --label lan --encrypt-key-file keys >/dev/null 2>"lan-$1.log"; }
 export kv
 export -f found
 found ada 10.77.0.1 &

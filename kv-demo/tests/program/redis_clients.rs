@@ -10,7 +10,7 @@ use rumormill::Instant;
 use rumormill_mio::Clock;
 
 use crate::common::redis::Client;
-use crate::common::{Dir, Node, binary, free_ports, refusal, wait_for};
+use crate::common::{Dir, Node, binary, free_ports, misuse, refusal, wait_for};
 
 /// A node with a Redis port, and its address.
 fn start(dir: &Dir, name: &str, arguments: &[&str]) -> (Node, SocketAddr) {
@@ -176,7 +176,8 @@ fn the_redis_port_needs_a_password_or_loopback() {
         let node_args = ["node", "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0"];
         refusal(binary().args(node_args).args(arguments).env("RUST_LOG", "error"))
     };
-    assert!(open(&["--resp", "0.0.0.0:0"]).contains("--resp-password-file"));
+    let unprotected = misuse(binary().args(["node", "--dev", "--resp", "0.0.0.0:0"]));
+    assert!(unprotected.contains("--resp-password-file"));
     assert!(open(&["--resp", "127.0.0.1:0", "--mode", "thesis-classic"]).contains("--mode"));
     let missing = ["--resp", "127.0.0.1:0", "--resp-password-file", "/nowhere/password"];
     assert!(open(&missing).contains("no such file"));

@@ -193,7 +193,12 @@ fn strangers_give_way_when_all_places_are_taken() {
             "node" => "--dev".to_owned(),
             _ => format!("--expect 1 --data-dir {}", data.to_str().unwrap()),
         };
-        let node_args = format!("--bind {} --http {} --resp {}", at(0), at(1), at(2));
+        let node_args = format!(
+            "--insecure gossip,loopback --bind {} --http {} --resp {}",
+            at(0),
+            at(1),
+            at(2)
+        );
         let start = format!(
             "ulimit -n 260 && exec '{program}' {server} --name a {own} {node_args} --resp-password-file {file}"
         );
