@@ -72,7 +72,6 @@ impl Datagram {
 
     /// Number of rumours that share the datagram's pieces, without the first rumour of each piece.
     #[must_use]
-    #[doc(hidden)]
     pub const fn bundled(&self) -> u32 {
         self.bundled
     }

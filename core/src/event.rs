@@ -295,10 +295,7 @@ pub enum EventKind {
         /// Number of hops that the rumour travelled. `None` for a bare message, which carries no hop count.
         hop: Option<u8>,
         /// Address of the member that forwarded the rumour to this node. This is usually not the origin.
-        #[deprecated(
-            note = "ask `EventKind::via` who passed it on, or `EventKind::origin` who wrote it"
-        )]
-        from: SocketAddr,
+        via: SocketAddr,
         /// The application's bytes.
         payload: Bytes,
     },
@@ -415,17 +412,6 @@ impl EventKind {
     pub const fn origin(&self) -> Option<&NodeName> {
         match self {
             Self::Rumor { id, .. } => id.origin(),
-            _ => None,
-        }
-    }
-
-    /// Returns the address of the member that forwarded a rumour to this node, which is usually not [the
-    /// origin](Self::origin). Returns `None` for all other events.
-    #[must_use]
-    #[allow(deprecated, reason = "this method replaces the field")]
-    pub const fn via(&self) -> Option<SocketAddr> {
-        match self {
-            Self::Rumor { from, .. } => Some(*from),
             _ => None,
         }
     }
@@ -556,21 +542,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rumour_says_who_wrote_it_and_who_passed_it_on() {
-        let from = "10.0.0.2:1".parse().unwrap();
+    fn only_a_numbered_rumour_has_an_origin() {
+        let via = "10.0.0.2:1".parse().unwrap();
         let rumor = |id| EventKind::Rumor {
             id,
             channel: Channel(1),
             hop: None,
-            from,
+            via,
             payload: Bytes::new(),
         };
         let (origin, epoch) = (NodeName::new("a").unwrap(), BootEpoch(1));
         let numbered = rumor(RumorId::Numbered { origin: origin.clone(), epoch, sequence: 1 });
-        assert_eq!((numbered.origin(), numbered.via()), (Some(&origin), Some(from)));
+        assert_eq!(numbered.origin(), Some(&origin));
         let bare = rumor(RumorId::of_content(b"news"));
-        assert_eq!((bare.origin(), bare.via()), (None, Some(from)));
-        assert_eq!((EventKind::LeaveDone.origin(), EventKind::LeaveDone.via()), (None, None));
+        assert_eq!(bare.origin(), None);
+        assert_eq!(EventKind::LeaveDone.origin(), None);
     }
 
     #[test]

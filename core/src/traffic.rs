@@ -28,7 +28,6 @@ pub enum TrafficClass {
 impl TrafficClass {
     pub(crate) const COUNT: usize = 4;
     /// All classes, for runtimes that watch the backlog of each.
-    #[doc(hidden)]
     pub const ALL: [Self; Self::COUNT] =
         [Self::Ordinary, Self::Writes, Self::Coordination, Self::Bulk];
 

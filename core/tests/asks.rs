@@ -65,7 +65,11 @@ fn a_newcomer_waits_until_the_application_accepts_it() {
     assert_eq!(asked.len(), 1, "asked once: {asked:?}");
     assert_eq!(asked[0].1, addr(1));
     let node = cluster.node(0);
-    assert_eq!((node.members().count(), node.updates_waiting()), (1, 1), "only what we say of us");
+    assert_eq!(
+        (node.members().count(), node.gauges().updates_waiting()),
+        (1, 1),
+        "only what we say of us"
+    );
     assert!(answer(&mut cluster, 0, asked[0].0, Verdict::Accept));
     assert!(!answer(&mut cluster, 0, asked[0].0, Verdict::Accept), "nobody waits any more");
     let member = cluster.node(0).member(name(1).as_bytes()).unwrap();
@@ -212,11 +216,15 @@ fn a_list_waits_for_the_verdict_of_the_side_that_was_asked() {
     assert_eq!((seed, &names[..]), (&None, &["node-1".to_owned(), "node-2".to_owned()][..]));
     assert_eq!(cluster.node(0).live_members(), 1, "nothing of the list is believed yet");
     let joiner = cluster.node(1);
-    assert_eq!((joiner.live_members(), joiner.seeds_waiting()), (2, 1), "nor has it got ours");
+    assert_eq!(
+        (joiner.live_members(), joiner.gauges().seeds_waiting()),
+        (2, 1),
+        "nor has it got ours"
+    );
     assert!(answer(&mut cluster, 0, *ask, Verdict::Accept));
     assert_eq!(cluster.node(0).live_members(), 3);
     cluster.run_for(SECOND);
-    assert_eq!((cluster.node(1).live_members(), cluster.node(1).seeds_waiting()), (3, 0));
+    assert_eq!((cluster.node(1).live_members(), cluster.node(1).gauges().seeds_waiting()), (3, 0));
     // What the join held back for want of acquaintance follows, and is part of it.
     for (ask, _, _) in asked_merges(&mut cluster, 0) {
         answer(&mut cluster, 0, ask, Verdict::Accept);
@@ -242,7 +250,7 @@ fn a_refused_list_is_dropped_as_a_whole() {
             if why == "the merge was refused")
     };
     assert!(told.iter().any(is_refusal), "the joiner knows: {told:?}");
-    assert_eq!(cluster.node(1).seeds_waiting(), 1);
+    assert_eq!(cluster.node(1).gauges().seeds_waiting(), 1);
 }
 
 #[test]
@@ -252,7 +260,7 @@ fn a_verdict_about_somebody_who_hung_up_changes_nothing() {
     let asked = asked_merges(&mut cluster, 0);
     let failed = rumormill::StreamInput::Failed;
     cluster.act(0, |node, now| node.handle_stream(now, stream, failed)).unwrap();
-    assert_eq!(cluster.node(0).streams_open(), 0);
+    assert_eq!(cluster.node(0).gauges().streams_open(), 0);
     assert!(answer(&mut cluster, 0, asked[0].0, Verdict::Accept));
     let stats = cluster.node(0).stats();
     assert_eq!((stats.push_pulls_served, stats.merges_refused), (0, 0));
@@ -280,7 +288,7 @@ fn a_join_that_the_joiners_own_application_refuses_fails_with_a_reason() {
     cluster.run_for(SECOND / 2);
     let asked = asked_merges(&mut cluster, 1);
     assert_eq!((asked.len(), asked[0].1), (1, Some(addr(0))));
-    assert_eq!(cluster.node(1).seeds_waiting(), 1, "the join is not over");
+    assert_eq!(cluster.node(1).gauges().seeds_waiting(), 1, "the join is not over");
     answer(&mut cluster, 1, asked[0].0, Verdict::Refuse);
     let told = cluster.facts(1);
     assert!(
@@ -295,7 +303,7 @@ fn a_join_that_the_joiners_own_application_refuses_fails_with_a_reason() {
     cluster.run_for(2 * SECOND);
     let asked = asked_merges(&mut cluster, 1);
     answer(&mut cluster, 1, asked[0].0, Verdict::Accept);
-    assert_eq!((cluster.node(1).live_members(), cluster.node(1).seeds_waiting()), (2, 0));
+    assert_eq!((cluster.node(1).live_members(), cluster.node(1).gauges().seeds_waiting()), (2, 0));
     assert!(cluster.facts(1).iter().any(|fact| matches!(fact, EventKind::SeedReached { .. })));
 }
 

@@ -41,7 +41,7 @@ fn a_missed_update_is_fetched_without_the_rest_of_the_table() {
     let mut cluster = quiet(12, &rare_push_pulls());
     cluster.act(0, |node, now| node.set_tags(now, [("role", "web")])).unwrap();
     deafen_last(&mut cluster, 3 * SECOND);
-    assert!((0..11).all(|index| cluster.node(index).updates_waiting() == 0));
+    assert!((0..11).all(|index| cluster.node(index).gauges().updates_waiting() == 0));
     let has_it = |cluster: &Cluster| {
         cluster.node(11).member(name(0).as_bytes()).unwrap().tag("role").is_some()
     };

@@ -31,7 +31,7 @@ fn gossiping() -> Cluster {
 /// Who is told that node 2 has restated itself. With two to tell, every tick reaches both.
 fn told_of_news(world: &mut Cluster, incarnation: u32) -> Vec<usize> {
     world.run_for(SECOND);
-    assert_eq!(world.node(0).updates_waiting(), 0, "all older news was told");
+    assert_eq!(world.node(0).gauges().updates_waiting(), 0, "all older news was told");
     world.sent.clear();
     world.hear(0, 2, &alive(2, |alive| alive.incarnation = Incarnation(incarnation)));
     world.run_for(SECOND);
@@ -97,7 +97,7 @@ fn beside_the_doubtful(mode: Mode, doubtful: Accuse) -> Cluster {
         (2..=10).for_each(|index| world.await_death(0, index));
     }
     world.run_for(SECOND);
-    assert_eq!(world.node(0).updates_waiting(), 0, "all older news was told");
+    assert_eq!(world.node(0).gauges().updates_waiting(), 0, "all older news was told");
     world.sent.clear();
     world
 }

@@ -245,9 +245,9 @@ fn news_of_members_does_not_starve_rumours() {
             }
         }
         cluster.act(0, |node, now| node.broadcast(now, Channel(1), &vec![7; len])).unwrap();
-        assert!(cluster.node(0).updates_waiting() > 500);
+        assert!(cluster.node(0).gauges().updates_waiting() > 500);
         cluster.run_for(SECOND);
-        assert!(cluster.node(0).updates_waiting() > 300, "there is still much to tell");
+        assert!(cluster.node(0).gauges().updates_waiting() > 300, "there is still much to tell");
         for index in 1..SIZE {
             let told = cluster.facts(index);
             let is_told = told.iter().any(|fact| matches!(fact, EventKind::Rumor { .. }));
@@ -285,7 +285,7 @@ fn a_seed_that_is_no_longer_retried_still_heals() {
     cluster.act(0, |node, now| node.join(now, &[addr(1)]));
     cluster.act(0, |node, _| node.stop_joining(&[addr(1)]));
     cluster.run_for(SECOND);
-    assert_eq!(cluster.node(0).seeds_waiting(), 0);
+    assert_eq!(cluster.node(0).gauges().seeds_waiting(), 0);
     cluster.start(1, Config::lan());
     assert!(cluster.run_until(31 * SECOND, |cluster| all_see(cluster, 2)));
 }

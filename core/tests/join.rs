@@ -37,7 +37,7 @@ fn newcomers_spread_by_gossip() {
 fn the_own_address_among_the_seeds_is_skipped() {
     let mut cluster = Cluster::new(1, &Config::lan());
     cluster.act(0, |node, now| node.join(now, &[addr(0)]));
-    assert_eq!(cluster.node(0).seeds_waiting(), 0);
+    assert_eq!(cluster.node(0).gauges().seeds_waiting(), 0);
     assert_eq!(cluster.node(0).stats().streams, 0);
 }
 
@@ -56,7 +56,7 @@ fn whoever_is_alone_calls_its_own_address_and_tells_nothing_of_it() {
         assert!((9..=10).contains(&stats.heals_tried), "{}", stats.heals_tried);
         assert_eq!((stats.heals_answered, stats.push_pulls_served), (0, 0));
         assert_eq!(stats.streams_failed == 0, is_reached);
-        let is_over = |cluster: &Cluster| cluster.node(0).streams_open() == 0;
+        let is_over = |cluster: &Cluster| cluster.node(0).gauges().streams_open() == 0;
         assert!(cluster.run_until(15 * SECOND, is_over));
         let told = cluster.facts(0);
         assert!(told.is_empty(), "{told:?}");
@@ -68,7 +68,7 @@ fn a_seed_that_nobody_wants_any_more_is_not_tried_again() {
     let mut cluster = Cluster::new(1, &Config::lan());
     cluster.act(0, |node, now| node.join(now, &[addr(8), addr(9)]));
     cluster.act(0, |node, _| node.forget_seeds(&[addr(9)]));
-    assert_eq!(cluster.node(0).seeds_waiting(), 1);
+    assert_eq!(cluster.node(0).gauges().seeds_waiting(), 1);
     cluster.run_for(60 * SECOND);
     let told = cluster.facts(0);
     let failed = |seed| {
@@ -147,7 +147,7 @@ fn an_unreachable_seed_is_retried_until_it_answers() {
     assert!(failures.iter().all(|(_, reason)| *reason == StreamFailure::Connection));
     cluster.start(0, Config::lan());
     assert!(cluster.run_until(60 * SECOND, |cluster| cluster.node(1).live_members() == 2));
-    assert_eq!(cluster.node(1).seeds_waiting(), 0);
+    assert_eq!(cluster.node(1).gauges().seeds_waiting(), 0);
 }
 
 #[test]

@@ -91,7 +91,7 @@ fn one_call_that_is_not_taken_is_forgiven() {
     let send =
         |node: &mut Node, now| node.send(now, &name(1), Channel(1), b"x", Delivery::Reliable);
     cluster.act(0, send).unwrap();
-    assert!(cluster.run_until(15 * SECOND, |cluster| cluster.node(0).streams_open() == 0));
+    assert!(cluster.run_until(15 * SECOND, |cluster| cluster.node(0).gauges().streams_open() == 0));
     let before = cluster.node(0).stats().streams;
     cluster.heal();
     cluster.run_for(3 * SECOND);
@@ -132,7 +132,7 @@ fn a_stream_ping_ends_with_its_probe() {
     // Nobody answers the dialling either: a black hole. One stream at a time is open for it.
     for _ in 0..10 {
         cluster.run_for(SECOND);
-        assert!(cluster.node(0).streams_open() <= 1);
+        assert!(cluster.node(0).gauges().streams_open() <= 1);
     }
     assert!(cluster.node(0).stats().streams >= before + 2);
     assert!(cluster.node(0).stats().probes_failed >= 2);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 use rumormill::wire::message::{Message, MessageType};
-use rumormill::{Cause, Config, ConfigError, ExtraConfig, Mode, Params, Stats};
+use rumormill::{Cause, Config, ConfigError, Mode, Params, Stats};
 
 use crate::util::overlay::{SECOND, clear, copies, receipts, say};
 use crate::util::{Cluster, addr, parts};
@@ -25,9 +25,7 @@ const VECTOR: &[u8] = b"RM\x1c\x0a";
 const SUBTREE: &[u8] = b"RM\x1c\x0b";
 
 fn with_paths(config: Config, follow_paths: bool) -> Result<Params, ConfigError> {
-    let mut extra = ExtraConfig::default();
-    extra.follow_paths = follow_paths;
-    Params::try_from(config)?.with(extra)
+    Params::try_from(Config { follow_paths, ..config })
 }
 
 fn set_paths(cluster: &mut Cluster, index: usize, is_on: bool) {
@@ -310,7 +308,7 @@ fn write_through(cluster: &mut Cluster, changes: &[(Change, usize, usize)]) {
         let member = 1 + member % (size - 1);
         match change {
             Change::Toggle => {
-                let is_on = cluster.node(member).params().extra().follow_paths;
+                let is_on = cluster.node(member).params().follow_paths;
                 set_paths(cluster, member, !is_on);
             }
             Change::CutLink => cluster.cut_datagrams(member - 1, member),

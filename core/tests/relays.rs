@@ -15,7 +15,7 @@ const SIZE: usize = 5;
 /// The index of an address at which no member is.
 const STRANGER: usize = 9;
 
-/// The default of `ExtraConfig::relay_bytes_max`.
+/// The default of `Config::relay_bytes_max`.
 const BYTES_MAX: usize = 20 << 20;
 
 const PIECE: &[u8] = b"RM\x1b";
@@ -98,7 +98,7 @@ fn pieces_that_never_complete_take_bounded_memory_which_is_freed() {
     for serial in 0..6_000 {
         let total = if serial % 8 == 0 { u32::MAX } else { 4 << 20 };
         cluster.hear(1, STRANGER, &piece(TO_RECIPIENT, serial, serial, 0..1_000, total));
-        most = most.max(cluster.node(1).relay_bytes());
+        most = most.max(cluster.node(1).gauges().relay_bytes());
     }
     assert!((BYTES_MAX / 2..=BYTES_MAX).contains(&most), "{most} bytes");
     assert!(receipts(&mut cluster).is_empty());
@@ -109,7 +109,7 @@ fn pieces_that_never_complete_take_bounded_memory_which_is_freed() {
     cluster.run_for(SECOND);
     assert_eq!(receipts(&mut cluster)[&payload].len(), SIZE - 1);
     cluster.run_for(40 * SECOND);
-    assert_eq!(cluster.node(1).relay_bytes(), 0);
+    assert_eq!(cluster.node(1).gauges().relay_bytes(), 0);
     assert_route_works(&mut cluster);
 }
 
@@ -249,7 +249,10 @@ fn a_broadcast_that_is_under_way_survives_a_change_of_parameters() {
         let mut cluster = relaying();
         say(&mut cluster, 0, &payload);
         cluster.run_for(SECOND / 250);
-        assert!(cluster.node(0).rumors_waiting() > 0 && cluster.node(1).relay_bytes() > 0);
+        assert!(
+            cluster.node(0).gauges().rumors_waiting() > 0
+                && cluster.node(1).gauges().relay_bytes() > 0
+        );
         for index in 0..SIZE {
             let params = cluster.node(index).params().clone();
             let other = Config { rumor_mode: mode, ..Config::lan() }.try_into().unwrap();

@@ -17,7 +17,7 @@ fn settled(size: usize, config: impl Fn(usize) -> Config) -> Cluster {
     let mut cluster = Cluster::with(size, config);
     cluster.join_all();
     assert!(cluster.run_until(60 * SECOND, |cluster| {
-        (0..size).all(|index| cluster.node(index).updates_waiting() == 0)
+        (0..size).all(|index| cluster.node(index).gauges().updates_waiting() == 0)
     }));
     cluster.sent.clear();
     for index in 0..size {
@@ -115,16 +115,16 @@ fn matching_repeats_by_the_tick_until_the_budget_ends() {
     let all = [Cause::Forward, Cause::Tick, Cause::Ack, Cause::Probe];
     // 16 live members: 4 * 2 transmissions each, the forwarded ones included.
     assert_eq!(copies(&cluster, &all), 16 * 8);
-    assert!((0..16).all(|index| cluster.node(index).rumors_waiting() == 0));
+    assert!((0..16).all(|index| cluster.node(index).gauges().rumors_waiting() == 0));
 }
 
 /// Copies that a broadcast among 16 members has cost after 20 ms by forwarding, and in the end by all causes.
 fn copies_with(mode: Mode, classic_immediate: bool) -> (u32, u32) {
     let mut cluster = settled(16, |_| Config { dedup: Some(true), ..with_mode(mode) });
-    let mut extra = rumormill::ExtraConfig::default();
-    extra.classic_immediate = classic_immediate;
     for index in 0..16 {
-        let params = cluster.node(index).params().clone().with(extra.clone()).unwrap();
+        let params = cluster.node(index).params().clone();
+        let params =
+            params.configure(|config| config.classic_immediate = classic_immediate).unwrap();
         cluster.act(index, |node, now| node.set_params(now, params));
     }
     cluster.act(0, |node, now| node.broadcast(now, Channel::BARE, b"news")).unwrap();
@@ -183,9 +183,9 @@ fn a_rumour_that_nobody_can_be_told_is_dropped_in_time() {
         cluster.join_all();
         cluster.act(0, |node, now| node.broadcast(now, CHANNEL, b"news")).unwrap();
         cluster.run_for(keep);
-        assert_eq!(cluster.node(0).rumors_waiting(), 1);
+        assert_eq!(cluster.node(0).gauges().rumors_waiting(), 1);
         cluster.run_for(keep + SECOND);
-        assert_eq!(cluster.node(0).rumors_waiting(), 0);
+        assert_eq!(cluster.node(0).gauges().rumors_waiting(), 0);
         assert_eq!(cluster.node(0).stats().rumors_dropped, 1);
     }
 }
@@ -375,7 +375,11 @@ fn a_bare_message_is_for_this_node_alone_each_time_that_it_comes() {
                 |fact: &EventKind| matches!(fact, EventKind::Message { payload, .. } if payload == "for one");
             cluster.facts(index).iter().filter(|fact| is_it(fact)).count()
         });
-        assert_eq!((heard, cluster.node(0).rumors_waiting()), ([2, 0, 0, 0], 0), "{mode:?}");
+        assert_eq!(
+            (heard, cluster.node(0).gauges().rumors_waiting()),
+            ([2, 0, 0, 0], 0),
+            "{mode:?}"
+        );
     }
 }
 
@@ -417,7 +421,7 @@ fn a_rumour_larger_than_our_datagrams_is_delivered_and_not_kept() {
     let packet = [&[8], &vec![b'x'; 1_395][..]].concat();
     cluster.act(0, |node, now| node.handle_packet(now, addr(9), &packet)).unwrap();
     assert!(cluster.facts(0).iter().any(|fact| matches!(fact, EventKind::Rumor { .. })));
-    assert_eq!(cluster.node(0).rumors_waiting(), 0);
+    assert_eq!(cluster.node(0).gauges().rumors_waiting(), 0);
     assert_eq!(cluster.node(0).stats().rumors_dropped, 1);
 }
 
@@ -543,7 +547,7 @@ fn a_message_that_no_datagram_holds_any_more_is_counted() {
 #[test]
 fn parameters_can_change_while_a_node_runs() {
     let mut cluster = settled(2, |_| with_mode(Mode::Classic));
-    let mut config = cluster.node(0).params().clone().into_config();
+    let mut config = Config::clone(cluster.node(0).params());
     config.gossip_interval = Some(Duration::from_millis(10));
     config.rumor_mode = Mode::Matching;
     config.neighbors = vec![addr(1)];
@@ -577,7 +581,7 @@ fn a_newer_rumour_about_the_same_replaces_what_waits_of_the_older() {
             cluster.act(0, |node, now| node.broadcast_keyed(now, channel, key, payload)).unwrap();
         }
         // Another channel is another thing, and so is a rumour without a key.
-        assert_eq!(cluster.node(0).rumors_waiting(), 2, "{mode:?}");
+        assert_eq!(cluster.node(0).gauges().rumors_waiting(), 2, "{mode:?}");
         assert_eq!(cluster.node(0).stats().rumors_replaced, 2);
         cluster.act(0, |node, now| node.broadcast(now, channel, b"plain")).unwrap();
         cluster.run_for(5 * SECOND);
@@ -595,9 +599,9 @@ fn channels_do_not_replace_each_other_and_resting_rumours_are_replaced_too() {
     for channel in [CHANNEL, Channel(2)] {
         cluster.act(0, |node, now| node.broadcast_keyed(now, channel, 1, b"old")).unwrap();
     }
-    assert_eq!(cluster.node(0).rumors_waiting(), 2);
+    assert_eq!(cluster.node(0).gauges().rumors_waiting(), 2);
     cluster.act(0, |node, now| node.broadcast_keyed(now, CHANNEL, 1, b"new")).unwrap();
-    assert_eq!(cluster.node(0).rumors_waiting(), 2);
+    assert_eq!(cluster.node(0).gauges().rumors_waiting(), 2);
     assert_eq!(cluster.node(0).stats().rumors_replaced, 1, "it rested after its forwarding");
 }
 

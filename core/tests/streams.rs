@@ -63,12 +63,12 @@ fn a_reliable_message_beyond_the_buffers_is_refused() {
 #[test]
 fn the_buffered_bytes_are_reported_until_their_stream_ends() {
     let mut cluster = Cluster::new(1, &Config::lan());
-    assert_eq!(cluster.node(0).stream_bytes(), 0);
+    assert_eq!(cluster.node(0).gauges().stream_bytes(), 0);
     let mut bytes = Vec::new();
     PushPullHeader { nodes: 0, user_state_len: 2_000, join: false }.encode(&mut bytes).unwrap();
     bytes.extend([7; 1_000]);
     let (stream, result) = cluster.hear_stream(0, &bytes);
-    assert!(result.is_ok() && cluster.node(0).stream_bytes() >= 1_000);
+    assert!(result.is_ok() && cluster.node(0).gauges().stream_bytes() >= 1_000);
     let _ = cluster.act(0, |node, now| node.handle_stream(now, stream, StreamInput::Failed));
-    assert_eq!(cluster.node(0).stream_bytes(), 0);
+    assert_eq!(cluster.node(0).gauges().stream_bytes(), 0);
 }

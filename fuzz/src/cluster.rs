@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use rumormill::wire::packet::{Opener, PACKET_SIZES};
 use rumormill::{
-    AskId, BootEpoch, Config, Delivery, EventKind, ExtraConfig, Identity, Incarnation, Instant,
-    Node, NodeName, Output, Params, RumorId, SEEDS_MAX, Sender, StreamId, StreamInput,
+    AskId, BootEpoch, Config, Delivery, EventKind, Identity, Incarnation, Instant, Node, NodeName,
+    Output, Params, RumorId, SEEDS_MAX, Sender, StreamId, StreamInput,
 };
 
 use super::draw::{IPS, NAMES, PORT};
@@ -139,7 +139,7 @@ impl Cluster {
                     peer.node.check_invariants();
                     peer.deadline = deadline;
                     // Beside those that waited and word of those lost, what the drain itself caused.
-                    let caused_max = 1 + peer.node.streams_open();
+                    let caused_max = 1 + peer.node.gauges().streams_open();
                     assert!(
                         events <= peer.node.params().events_max + caused_max,
                         "{events} events"
@@ -174,10 +174,17 @@ impl Cluster {
     fn check(&mut self, at: usize) {
         let Peer { node, ends, members_max, streams_max, left, .. } = &mut self.peers[at];
         assert!(node.members().count() <= *members_max, "the table stays within its limit");
-        assert_eq!(node.streams_open(), ends.len(), "the same streams are open on both sides");
+        assert_eq!(
+            node.gauges().streams_open(),
+            ends.len(),
+            "the same streams are open on both sides"
+        );
         assert!(ends.len() <= *streams_max, "the streams stay within their limit");
-        assert!(node.seeds_waiting() <= SEEDS_MAX, "the seeds stay within their limit");
-        assert!(node.rumors_waiting() <= RUMORS_MAX, "the rumours stay within their limit");
+        assert!(node.gauges().seeds_waiting() <= SEEDS_MAX, "the seeds stay within their limit");
+        assert!(
+            node.gauges().rumors_waiting() <= RUMORS_MAX,
+            "the rumours stay within their limit"
+        );
         assert!(node.live_members() >= 1 || *left, "a node is a member of its cluster");
         let at = node.local().addr;
         assert!(IPS.iter().any(|&ip| SocketAddr::from((ip, PORT)) == at), "our address is ours");
@@ -307,13 +314,11 @@ pub(super) fn push_bounded<T>(list: &mut VecDeque<T>, item: T) {
 
 /// Validates a configuration. The node follows paths if it can, unless it has jumbo frames, so that clusters are mixed.
 pub(super) fn params_of(config: Config) -> Params {
-    let mut extra = ExtraConfig::default();
     // The smallest limit, so that short runs reach it.
-    extra.relay_bytes_max = 64 << 10;
-    let params = Params::try_from(config).and_then(|params| params.with(extra.clone()));
+    let params = Params::try_from(Config { relay_bytes_max: 64 << 10, ..config });
     let params = params.expect("the parameters are valid");
-    extra.follow_paths = params.packet_size_max() < 9_000;
-    params.clone().with(extra).unwrap_or(params)
+    let follow_paths = params.packet_size_max() < 9_000;
+    params.clone().configure(|config| config.follow_paths = follow_paths).unwrap_or(params)
 }
 
 fn peer(index: usize, config: &Config) -> Peer {

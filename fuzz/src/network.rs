@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use kv_config::text_file;
-use kv_lab::topology::{DEGREE_MAX, Fit, Graph, Parts, Reading, to_edge_list};
+use kv_lab::topology::{DEGREE_MAX, Fit, Graph, ParsedNetwork, Parts, to_edge_list};
 
 /// A file: it is read or refused in one line, and what was read is a network that reads back.
 pub fn network(bytes: &[u8]) {
     let Ok(text) = text_file::decode(bytes.to_vec()) else { return };
-    let read = |text: &str, fit| Reading::from_text(Path::new("network.txt"), text, fit);
+    let read = |text: &str, fit| ParsedNetwork::from_text(Path::new("network.txt"), text, fit);
     let lenient = Fit { parts: Parts::Largest, links_max: Some(DEGREE_MAX) };
     match (read(&text, Fit::default()), read(&text, lenient)) {
         (Ok(strict), Ok(lenient)) => {

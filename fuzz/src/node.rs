@@ -250,7 +250,7 @@ impl Run {
             }
             return;
         }
-        let before = self.cluster.peers[at].node.rumors_waiting();
+        let before = self.cluster.peers[at].node.gauges().rumors_waiting();
         let fits = payload.len() <= self.cluster.peers[at].node.broadcast_len_max();
         let started = self.cluster.tell(at, |node, now| match kind {
             1 => node.broadcast_keyed(now, channel, key, payload),
@@ -261,7 +261,7 @@ impl Run {
                 assert!(fits, "what is too long is refused");
                 push_bounded(&mut self.cluster.peers[at].rumors, id);
             }
-            Err(_) => assert_eq!(self.cluster.peers[at].node.rumors_waiting(), before),
+            Err(_) => assert_eq!(self.cluster.peers[at].node.gauges().rumors_waiting(), before),
         }
     }
 

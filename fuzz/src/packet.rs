@@ -240,7 +240,11 @@ impl Trace {
         Self {
             stats: node.stats().clone(),
             members: world.members(),
-            waiting: [node.updates_waiting(), node.rumors_waiting(), node.seeds_waiting()],
+            waiting: [
+                node.gauges().updates_waiting(),
+                node.gauges().rumors_waiting(),
+                node.gauges().seeds_waiting(),
+            ],
             health: node.health(),
             deadline: world.deadline(),
             actions: world.actions.iter().filter(|action| !is_wake(action)).count(),

@@ -11,8 +11,8 @@ use rumormill::wire::packet::{self, Checksum, Opener, PacketError, PacketWriter,
 use rumormill::wire::stream::{Layers, frame};
 use rumormill::wire::tags::{Advert, CAPABILITY_ENVELOPE, CAPABILITY_LINKS};
 use rumormill::{
-    AskId, BootEpoch, Config, EventKind, ExtraConfig, Identity, Incarnation, Instant, Key, Keyring,
-    Member, MemberState, Mode, Node, NodeName, Output, Params, StreamId, StreamInput, Verdict,
+    AskId, BootEpoch, Config, EventKind, Identity, Incarnation, Instant, Key, Keyring, Member,
+    MemberState, Mode, Node, NodeName, Output, Params, StreamId, StreamInput, Verdict,
 };
 
 use super::encoded;
@@ -199,9 +199,8 @@ impl World {
             incarnation: Incarnation(1),
             boot_epoch: BootEpoch(1),
         };
-        let mut extra = ExtraConfig::default();
-        extra.follow_paths = setup.follows_paths;
-        let params = Params::try_from(setup.config()).and_then(|params| params.with(extra));
+        let params =
+            Params::try_from(Config { follow_paths: setup.follows_paths, ..setup.config() });
         let params = params.expect("the parameters are valid");
         let packet_size_max = params.packet_size_max();
         let mut world = Self {

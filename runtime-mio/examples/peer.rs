@@ -89,8 +89,9 @@ fn options(mut args: impl Iterator<Item = String>) -> Result<Options> {
         }
     }
     let params = Params::try_from(config)?;
-    let node = NodeOptions::new(NodeName::new(name)?, bind.parse()?, params);
-    Ok(Options { node: NodeOptions { insecure: true, ..node }, meta, state, delays })
+    let mut node = NodeOptions::new(NodeName::new(name)?, bind.parse()?, params);
+    node.insecure = true;
+    Ok(Options { node, meta, state, delays })
 }
 
 fn profile(name: &str) -> Result<Config> {

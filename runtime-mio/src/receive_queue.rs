@@ -20,7 +20,7 @@ const BUFFER_LEN: usize = 65_536;
 /// node drops events when its queue overflows, so we keep most of that queue free.
 #[must_use]
 pub fn has_room_for_input(node: &Node) -> bool {
-    node.events_waiting() + node.rumors_ready() <= node.params().events_max / 8
+    node.gauges().events_waiting() + node.gauges().rumors_ready() <= node.params().events_max / 8
 }
 
 /// The datagrams that one system call has returned, and that the node has not received yet.

@@ -38,7 +38,6 @@ pub fn resolve<T: AsRef<str>>(
 /// # Errors
 ///
 /// Those of [`resolve`].
-#[doc(hidden)]
 pub fn resolve_for(own: SocketAddr, address: &str) -> Result<Vec<SocketAddr>, StartError> {
     let bad_address = || StartError::BadAddress { address: address.to_owned() };
     // Go accepts `:7946`. Here the system would look up a host with an empty name.

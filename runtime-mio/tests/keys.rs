@@ -90,7 +90,7 @@ fn a_removed_node_leaves_no_connection_and_no_timer() {
     let (mut runtime, _) = Runtime::new(remove_after_leave).unwrap();
     let ada = add(&mut runtime, "ada");
     let mut stream = TcpStream::connect(runtime.local_addr(ada)).unwrap();
-    run_until(&mut runtime, |runtime| runtime.node(ada).streams_open() == 1);
+    run_until(&mut runtime, |runtime| runtime.node(ada).gauges().streams_open() == 1);
     runtime.join_hosts(ada, [runtime.local_addr(ada).to_string()]).unwrap();
     runtime.remove(ada);
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();

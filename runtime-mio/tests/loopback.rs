@@ -57,8 +57,10 @@ fn options(name: &str, bind: &str, config: Config) -> NodeOptions {
 
 /// Returns the options of a node without a key that listens on all addresses, and advertises the given one.
 fn open_options(name: &str, bind: &str, advertise: &str) -> NodeOptions {
-    let advertise = Some(advertise.parse().unwrap());
-    NodeOptions { advertise, insecure: true, ..options(name, bind, fast()) }
+    let mut options = options(name, bind, fast());
+    options.advertise = Some(advertise.parse().unwrap());
+    options.insecure = true;
+    options
 }
 
 fn add(world: &mut World, name: &str, bind: &str) -> NodeKey {

@@ -312,19 +312,31 @@ impl Checker {
         let params = node.params();
         // Reuse the count from `check_members`. Listing the members again would take a third of the run time.
         let members = self.observed(id).members.len();
-        let relay_bytes_max = params.extra().relay_bytes_max.max(params.payload_cache_bytes_max);
+        let relay_bytes_max = params.relay_bytes_max.max(params.payload_cache_bytes_max);
         let limits = [
-            ("bytes of rumours", node.rumor_bytes_waiting(), 3 * params.rumor_queue_bytes_max),
-            ("bytes of payloads", node.payload_bytes_kept(), params.payload_cache_bytes_max),
-            ("bytes of the relay route", node.relay_bytes(), RELAY_STORES * relay_bytes_max),
-            ("remembered rumours", node.rumors_remembered(), 2 * params.seen_max),
-            ("bytes of streams", node.stream_bytes(), params.stream_buffers_max),
-            ("streams of its own", node.streams_open(), params.streams_max),
+            (
+                "bytes of rumours",
+                node.gauges().rumor_bytes_waiting(),
+                3 * params.rumor_queue_bytes_max,
+            ),
+            (
+                "bytes of payloads",
+                node.gauges().payload_bytes_kept(),
+                params.payload_cache_bytes_max,
+            ),
+            (
+                "bytes of the relay route",
+                node.gauges().relay_bytes(),
+                RELAY_STORES * relay_bytes_max,
+            ),
+            ("remembered rumours", node.gauges().rumors_remembered(), 2 * params.seen_max),
+            ("bytes of streams", node.gauges().stream_bytes(), params.stream_buffers_max),
+            ("streams of its own", node.gauges().streams_open(), params.streams_max),
             ("keys", node.keyring().keys().count(), KEYS_MAX),
             ("plain members served", node.stands_in_for().count(), members),
             ("members", members, params.members_max),
-            ("updates", node.updates_waiting(), members),
-            ("seeds", node.seeds_waiting(), SEEDS_MAX),
+            ("updates", node.gauges().updates_waiting(), members),
+            ("seeds", node.gauges().seeds_waiting(), SEEDS_MAX),
             ("streams", streams, params.streams_max),
             ("events", core::mem::take(&mut self.observed(id).events), params.events_max),
             ("health", node.health() as usize, params.awareness_max as usize - 1),
@@ -406,7 +418,7 @@ impl Checker {
         if datagram.cause != Cause::Tick || mode.is_thesis() || mode.follows_links() {
             return;
         }
-        let waits = datagram.rumors().is_empty() && node.rumors_waiting() > 0;
+        let waits = datagram.rumors().is_empty() && node.gauges().rumors_waiting() > 0;
         let could_hear =
             |member: &Member<'_>| member.state == MemberState::Alive && member.advert.is_some();
         let observed = self.observed(id);
@@ -416,7 +428,7 @@ impl Checker {
             observed.passed_over += 1;
         }
         if observed.passed_over > SKIPS_MAX {
-            let detail = format!("{} wait", node.rumors_waiting());
+            let detail = format!("{} wait", node.gauges().rumors_waiting());
             self.record_breach(Rule::Starved, at, id, detail);
         }
     }
@@ -517,7 +529,7 @@ impl Watch for Checker {
         let observed = self.observed(id);
         // The event being delivered was in the queue too. `Resync` is an exception, as it stands for dropped events.
         let this = usize::from(!matches!(event.fact, EventKind::Resync { .. }));
-        observed.events = observed.events.max(node.events_waiting() + this);
+        observed.events = observed.events.max(node.gauges().events_waiting() + this);
         let expected = observed.next_event;
         observed.next_event = event.number + 1;
         let skipped = if let EventKind::Resync { dropped } = event.fact {
@@ -545,12 +557,10 @@ impl Watch for Checker {
             EventKind::Message { delivery: Delivery::BestEffort, .. } => {
                 self.observed(id).told.messages += 1;
             }
-            EventKind::Rumor { id: rumor, .. } => {
+            EventKind::Rumor { id: rumor, via, .. } => {
                 self.observed(id).told.rumors += 1;
                 self.check_rumor(at, id, node, rumor.short());
-                if let Some(from) = event.fact.via() {
-                    self.check_sender(at, id, rumor.short(), from);
-                }
+                self.check_sender(at, id, rumor.short(), *via);
             }
             _ => {}
         }

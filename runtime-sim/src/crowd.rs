@@ -174,7 +174,7 @@ pub fn run(plan: &Plan, mut on_progress: impl FnMut(Phase) -> ControlFlow<()>) -
     let mut world = start(seed, nodes);
     let formed = form(&mut world, &mut on_progress)?;
     if formed.is_some() {
-        let has_news = |node: &Node| node.updates_waiting() > 0;
+        let has_news = |node: &Node| node.gauges().updates_waiting() > 0;
         run_while(&mut world, has_news, || on_progress(Phase::Forming(1_000)))?;
     }
     let at_first = *world.stats();
@@ -185,7 +185,7 @@ pub fn run(plan: &Plan, mut on_progress: impl FnMut(Phase) -> ControlFlow<()>) -
         on_progress(Phase::Formed).continue_value()?;
         broadcasts = broadcast(&mut world, seconds, rate, &mut on_progress)?;
         broadcasting = Traffic::between(&at_first, world.stats());
-        let has_rumors = |node: &Node| node.rumors_waiting() > 0;
+        let has_rumors = |node: &Node| node.gauges().rumors_waiting() > 0;
         settling = run_while(&mut world, has_rumors, || on_progress(Phase::Settling))?;
     }
     let apps = || world.ids().filter_map(|id| world.app(id));

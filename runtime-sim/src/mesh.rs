@@ -82,9 +82,7 @@ impl fmt::Display for Mesh {
 /// If the parameters do not use relays.
 #[must_use]
 pub fn with_paths(params: Params, follow_paths: bool) -> Params {
-    let mut extra = params.extra().clone();
-    extra.follow_paths = follow_paths;
-    params.with(extra).expect("the members use relays")
+    params.configure(|config| config.follow_paths = follow_paths).expect("the members use relays")
 }
 
 /// A chain or a ring that a seed draws, in which some or all members follow paths.

@@ -61,9 +61,6 @@ pub enum MutantError {
     /// The directory for the workspace copy already exists.
     #[error("{0} is there: another `sim mutants` works in it, or was killed, then remove it")]
     InUse(PathBuf),
-    /// No longer returned; kept for compatibility.
-    #[error("{0}: it has no line `members = [..]`")]
-    Manifest(PathBuf),
 }
 
 /// The check that is expected to detect a mutant.
@@ -87,10 +84,6 @@ pub enum Detector {
         filter: String,
     },
 }
-
-/// Former name of [`Detector`].
-#[deprecated = "use `Detector`"]
-pub type Sight = Detector;
 
 impl Detector {
     fn read(text: &str) -> Option<Self> {

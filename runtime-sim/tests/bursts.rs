@@ -29,7 +29,7 @@ fn a_burst_that_outlasts_the_memory_of_its_ids_does_not_echo() {
     let mut world = start(SIZE, &Config { seen_for: 10 * SECOND, ..Config::lan() });
     (0..300).for_each(|number| broadcast(&mut world, number, 1_000));
     world.run_for(60 * SECOND);
-    assert!(world.ids().all(|id| world.node(id).unwrap().rumors_waiting() == 0));
+    assert!(world.ids().all(|id| world.node(id).unwrap().gauges().rumors_waiting() == 0));
     assert!(world.node(writer()).unwrap().stats().rumors_dropped > 0, "the loss is counted");
 }
 

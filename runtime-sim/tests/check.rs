@@ -220,7 +220,7 @@ fn a_rumour_is_delivered_once_per_boot() {
     let rumor = |number: u64| {
         let id = RumorId::Numbered { origin: name("m"), epoch: BootEpoch(1), sequence: 1 };
         let (from, payload) = ("10.0.0.1:1".parse().unwrap(), Default::default());
-        event(number, EventKind::Rumor { id, channel: Channel(1), hop: None, from, payload })
+        event(number, EventKind::Rumor { id, channel: Channel(1), hop: None, via: from, payload })
     };
     for (pause, breach) in [(1, Some(Rule::RumorTwice)), (200, None)] {
         let mut checker = Checker::default();
@@ -308,7 +308,7 @@ fn a_rumour_that_goes_back_to_its_sender_is_seen() {
     assert_eq!(node.last_datagram().cause, Cause::Forward);
     let told = |checker: &mut Checker, number, from| {
         let (channel, payload) = (Channel::BARE, Default::default());
-        let fact = EventKind::Rumor { id: id.clone(), channel, hop: None, from, payload };
+        let fact = EventKind::Rumor { id: id.clone(), channel, hop: None, via: from, payload };
         checker.told(Instant::ZERO, first(), &node, &event(number, fact));
     };
     checker.sent(Instant::ZERO, first(), &node, member_addr(), b"x");

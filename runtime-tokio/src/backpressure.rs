@@ -27,7 +27,7 @@ fn has_room(node: &Node, batch_bytes: usize, class: TrafficClass) -> bool {
     let room = node.params().rumor_queue_bytes_max / 2;
     batch_bytes < BATCH_BYTES_MAX
         && !node.is_backlogged_for(class)
-        && node.rumor_bytes_waiting() <= room
+        && node.gauges().rumor_bytes_waiting() <= room
 }
 
 impl State {

@@ -8,8 +8,6 @@ mod addresses;
 mod backpressure;
 #[path = "loopback/direct.rs"]
 mod direct;
-#[path = "loopback/former_names.rs"]
-mod former_names;
 #[path = "loopback/groups.rs"]
 mod groups;
 #[path = "loopback/keys.rs"]
@@ -72,15 +70,6 @@ async fn until(cluster: &Cluster, what: &str, reached: impl Fn(&Cluster) -> bool
         }
     };
     timeout(TIMEOUT, waiting).await.unwrap_or_else(|_| panic!("timed out: {what}"));
-}
-
-#[tokio::test]
-async fn a_member_with_extra_options_joins_one_without() {
-    let a = start("a", Config::quick()).await;
-    let options = NodeOptions::quick("b", "127.0.0.1:0").unwrap();
-    let b = Cluster::start_with(options, &rumormill_tokio::ExtraOptions::default()).await.unwrap();
-    b.join(&[a.local_addr()]).await.unwrap();
-    until(&a, "a sees b", |seen| seen.members().len() == 2).await;
 }
 
 async fn hears(events: &mut Events, wanted: impl Fn(&EventKind) -> bool) -> EventKind {
@@ -304,7 +293,8 @@ async fn a_member_for_both_families_is_reached_by_either() {
     let bind: SocketAddr = "[::]:0".parse().unwrap();
     let advertise = Some("127.0.0.1:0".parse().unwrap());
     let name = NodeName::new("both").unwrap();
-    let both = NodeOptions { advertise, insecure: true, ..NodeOptions::new(name, bind, params) };
+    let mut both = NodeOptions::new(name, bind, params);
+    (both.advertise, both.insecure) = (advertise, true);
     let both = Cluster::start(both).await.unwrap();
     let seed = SocketAddr::from(([127, 0, 0, 1], both.local_addr().port()));
     let ada = start("ada", Config::lan()).await;
@@ -341,18 +331,11 @@ async fn a_watch_yields_the_members_with_a_tag_after_each_change_until_the_membe
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_members_own_start_is_no_event() {
     for _ in 0..20 {
-        let ada = Cluster::start(NodeOptions::lan("ada", "127.0.0.1:0").unwrap()).await.unwrap();
+        let ada = Cluster::start(NodeOptions::quick("ada", "127.0.0.1:0").unwrap()).await.unwrap();
         let mut events = ada.events();
         ada.leave().await;
         while let Some(event) = events.next().await {
             assert!(!matches!(event.fact, EventKind::Joined { .. }), "{event:?}");
         }
     }
-}
-
-#[test]
-fn variants_of_group_events_can_be_imported_through_the_former_name() {
-    use rumormill_tokio::Heard::Missed;
-    let event: GroupEvent = Missed;
-    assert!(matches!(event, Missed));
 }

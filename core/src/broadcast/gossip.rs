@@ -143,7 +143,7 @@ impl Broadcast {
                 id: rumor.id.clone(),
                 channel: rumor.channel,
                 hop: matches!(rumor.id, RumorId::Numbered { .. }).then_some(rumor.hop),
-                from: addr,
+                via: addr,
                 payload: rumor.payload.clone(),
             });
         }

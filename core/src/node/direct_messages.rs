@@ -100,7 +100,6 @@ impl Node {
     /// # Errors
     ///
     /// Returns the errors of [`send_reliable`](Self::send_reliable), except for [`SendError::BuffersFull`].
-    #[doc(hidden)]
     pub fn check_message(
         &self,
         to: &NodeName,

@@ -72,7 +72,6 @@ impl Node {
     /// # Errors
     ///
     /// Returns the same errors as [`handle_stream`](Self::handle_stream).
-    #[doc(hidden)]
     pub fn handle_stream_with(
         &mut self,
         now: Instant,

@@ -73,13 +73,11 @@ impl Node {
     }
 
     /// Iterates over the addresses of the seeds, and of the peers that have not left. An address may appear several times.
-    #[doc(hidden)]
     pub fn remembered_addrs(&self) -> impl Iterator<Item = SocketAddr> {
         self.membership.remembered_addrs()
     }
 
     /// Returns whether a datagram has brought a ping for this node, which shows that some peer lists the node.
-    #[doc(hidden)]
     #[must_use]
     pub const fn was_pinged(&self) -> bool {
         self.cx.was_pinged
@@ -87,7 +85,6 @@ impl Node {
 
     /// Returns whether the members have had this node's name at another address, and none is known to have accepted the
     /// new address. Members cannot send messages to this node until they accept it.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_move_pending(&self) -> bool {
         self.membership.is_move_pending()

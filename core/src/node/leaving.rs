@@ -169,7 +169,6 @@ impl Node {
     /// [`abandoned`](Self::abandoned). This suits a layer that judges its own losses, such as a store whose heir has
     /// confirmed all keys. Channels can share a queue, so the leave still waits for exempt data that is queued
     /// ahead of other data.
-    #[doc(hidden)]
     pub fn exempt_from_drain(&mut self, channel: Channel) {
         if self.cx.drains(channel) {
             self.cx.exempt_from_drain.push(channel);
@@ -178,7 +177,6 @@ impl Node {
 
     /// Makes the drain wait for the relayed broadcasts of an [exempt](Self::exempt_from_drain) channel while they advance, but
     /// not beyond `until`. The members would otherwise report them as missed, since a gap does not show its channel.
-    #[doc(hidden)]
     pub fn await_in_drain(&mut self, channel: Channel, until: Instant) {
         if !self.is_leaving() && !self.cx.awaited_in_drain.contains(&channel) {
             self.cx.awaited_in_drain.push(channel);

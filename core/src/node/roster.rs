@@ -158,7 +158,7 @@ mod tests {
     fn all_know_all_and_nobody_says_so() {
         for mut node in cluster(20) {
             node.check_invariants();
-            assert_eq!((node.live_members(), node.updates_waiting()), (20, 0));
+            assert_eq!((node.live_members(), node.gauges().updates_waiting()), (20, 0));
             assert_eq!(node.local().incarnation, Incarnation(3));
             let mut buf = vec![0; 1_400];
             let first = node.poll_output(&mut buf);
@@ -176,7 +176,7 @@ mod tests {
     fn what_one_learns_the_others_do_not_know() {
         let mut nodes = cluster(3);
         nodes[0].set_meta(Instant::ZERO, b"news").unwrap();
-        assert_eq!(nodes[0].updates_waiting(), 1);
+        assert_eq!(nodes[0].gauges().updates_waiting(), 1);
         let metas = |node: &Node| node.member(b"1").unwrap().meta.to_vec();
         assert_eq!(metas(&nodes[0]), b"news");
         assert_ne!(metas(&nodes[1]), b"news");

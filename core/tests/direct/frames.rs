@@ -127,7 +127,7 @@ fn frames_may_arrive_in_pieces_of_any_size() {
         for piece in frames.chunks(piece_len) {
             script.input(stream, StreamInput::Bytes(piece)).unwrap();
         }
-        assert_eq!((script.messages, script.node.stream_bytes()), (5, 0));
+        assert_eq!((script.messages, script.node.gauges().stream_bytes()), (5, 0));
     }
 }
 
@@ -152,7 +152,10 @@ fn a_bad_frame_ends_its_stream_and_delivers_nothing() {
         script.input(stream, StreamInput::Bytes(&batch(session, 0, b"good"))).unwrap();
         assert!(script.input(stream, StreamInput::Bytes(&bad_frame(session))).is_err(), "{index}");
         let node = &script.node;
-        assert_eq!((script.messages, node.streams_open(), node.stats().streams_failed), (1, 0, 1));
+        assert_eq!(
+            (script.messages, node.gauges().streams_open(), node.stats().streams_failed),
+            (1, 0, 1)
+        );
         assert_eq!(script.greet("eve", session, 0).2, 1, "the session can be resumed");
     }
 }
@@ -163,7 +166,7 @@ fn a_session_belongs_to_its_sender_and_its_numbers_cannot_overflow() {
     let (_, session, _) = script.greet("ada", 0, 0);
     assert_ne!(script.greet("eve", session, 0).1, session);
     let (stream, resumed, next) = script.greet("ada", session, u64::MAX);
-    assert_eq!((resumed, next, script.node.streams_open()), (session, u64::MAX, 2));
+    assert_eq!((resumed, next, script.node.gauges().streams_open()), (session, u64::MAX, 2));
     assert!(script.input(stream, StreamInput::Bytes(&batch(session, next, b""))).is_err());
 }
 
@@ -196,7 +199,7 @@ fn sessions_are_limited_and_their_streams_time_out() {
         script.wait(SECOND);
     }
     script.wait(SECOND);
-    assert_eq!((script.node.streams_open(), script.node.stream_bytes()), (0, 0));
+    assert_eq!((script.node.gauges().streams_open(), script.node.gauges().stream_bytes()), (0, 0));
 }
 
 #[test]

@@ -36,7 +36,7 @@ fn recipients_take_turns_when_there_are_more_than_streams() {
     for to in 1..12 {
         send(&mut cluster, 0, to, 0..10);
     }
-    assert_eq!(cluster.node(0).streams_open(), 8);
+    assert_eq!(cluster.node(0).gauges().streams_open(), 8);
     cluster.run_for(2 * SECOND);
     assert!((9..12).all(|to| received(&cluster, to, 0).len() == 10));
 }
@@ -69,7 +69,7 @@ fn more_senders_than_streams_all_get_through_and_a_newcomer_can_join() {
     }
     cluster.run_for(2 * SECOND);
     assert!((1..12).all(|from| received(&cluster, 0, from).into_iter().eq(0..100)));
-    assert_eq!(cluster.node(0).streams_open(), 4);
+    assert_eq!(cluster.node(0).gauges().streams_open(), 4);
     cluster.grow(13);
     cluster.start(12, still(Config::lan()));
     cluster.act(12, |node, now| node.join(now, &[addr(0)]));

@@ -87,7 +87,7 @@ fn flood(cluster: &mut Cluster, mut disturb: impl FnMut(&mut Cluster, u32)) {
     for millis in 0..120_000 {
         next += send(cluster, 0, 1, next..100_000).len() as u32;
         assert!(cluster.node(0).message_bytes_queued(&name(1)) < (8 << 20) + 228);
-        assert!(cluster.node(0).stream_bytes() < 128 << 10, "one batch at a time");
+        assert!(cluster.node(0).gauges().stream_bytes() < 128 << 10, "one batch at a time");
         disturb(cluster, millis);
         cluster.run_for(MS);
         if next == 100_000 && is_settled(cluster, 0) {
@@ -158,7 +158,7 @@ fn a_single_message_leaves_at_once_and_an_idle_stream_closes() {
     cluster.run_for(MS);
     assert!(!cluster.node(0).is_message_pending(&name(1), id));
     cluster.run_for(TIMEOUT / 2 + MS);
-    let streams = |node: &Node| (node.streams_open(), node.stats().streams_failed);
+    let streams = |node: &Node| (node.gauges().streams_open(), node.stats().streams_failed);
     assert_eq!([0, 1].map(|index| streams(cluster.node(index))), [(0, 0); 2]);
     send(&mut cluster, 0, 1, 2..3);
     cluster.run_for(SECOND);

@@ -39,7 +39,7 @@ fn a_plain_member_gets_a_burst_in_order_over_one_stream_at_a_time() {
     let mut cluster = with_plain_member();
     send_bare(&mut cluster, 0..5_000);
     assert!(cluster.run_until(60 * SECOND, |cluster| {
-        assert!(cluster.node(1).streams_open() <= 1);
+        assert!(cluster.node(1).gauges().streams_open() <= 1);
         is_settled(cluster, 0)
     }));
     assert!(received_anonymously(&mut cluster).into_iter().eq(0..5_000));

@@ -164,7 +164,7 @@ fn flapping_meta_costs_one_place_in_the_queue_and_a_bounded_number_of_events() {
         let now = world.now;
         world.act_undrained(0, |node| node.handle_packet(now, addr(1), &flap)).unwrap();
     }
-    assert_eq!(world.node(0).updates_waiting(), 2, "the node itself and the flapping one");
+    assert_eq!(world.node(0).gauges().updates_waiting(), 2, "the node itself and the flapping one");
     world.act(0, |_, _| ());
     let told = world.facts(0);
     assert_eq!(told.len(), 17);

@@ -39,7 +39,7 @@ fn assert_untouched(world: &mut Cluster) {
     assert!(world.sent.is_empty() && world.facts(0).is_empty());
     let members: Vec<_> = world.node(0).members().map(|member| member.incarnation.0).collect();
     assert_eq!(members, [1, 1, 1]);
-    assert_eq!(world.node(0).updates_waiting(), 0);
+    assert_eq!(world.node(0).gauges().updates_waiting(), 0);
 }
 
 /// A compound of these parts, each shorter than 64 KiB; there may be any number of them.
@@ -317,7 +317,7 @@ fn a_flood_is_bounded_and_what_is_dropped_is_counted() {
     let stats = node.stats().clone();
     assert!(stats.outbox_overflows >= 20_000 - 4_096, "answers: {}", stats.outbox_overflows);
     assert!(stats.events_dropped >= 40_000 - 4_096, "events: {}", stats.events_dropped);
-    assert_eq!(node.updates_waiting(), 21, "one statement for each member");
+    assert_eq!(node.gauges().updates_waiting(), 21, "one statement for each member");
     let (mut buf, mut sent, mut facts) = (vec![0; 1_400], 0, Vec::new());
     loop {
         match node.poll_output(&mut buf) {

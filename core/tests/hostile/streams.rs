@@ -268,7 +268,7 @@ fn unfinished_requests_that_fill_the_buffers_block_no_join() {
         for &from in &strangers {
             assert_eq!(send_unfinished(&mut world, from, SERVED_BYTES / strangers.len()).1, Ok(()));
         }
-        assert_eq!(world.node(0).stream_bytes(), SERVED_BYTES);
+        assert_eq!(world.node(0).gauges().stream_bytes(), SERVED_BYTES);
         assert!(join(&mut world, 1), "{} streams", strangers.len());
         assert_eq!(world.node(0).stats().stream_buffers_full, 1, "one request has made room");
     }

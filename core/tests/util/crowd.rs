@@ -108,7 +108,7 @@ impl Crowd {
 
     /// Lets the queues of news run empty. Needs somebody to tell it to.
     pub fn settle(&mut self) {
-        while self.node.updates_waiting() + self.node.rumors_waiting() > 0 {
+        while self.node.gauges().updates_waiting() + self.node.gauges().rumors_waiting() > 0 {
             self.now += Duration::from_millis(200);
             self.node.handle_tick(self.now);
             self.drain();

@@ -67,7 +67,7 @@ pub fn settled(graph: &Graph, change: impl Fn(usize, &mut Config)) -> Cluster {
     cluster.join_all();
     assert!(cluster.run_until(60 * SECOND, |cluster| {
         (0..graph.len()).all(|index| {
-            cluster.node(index).updates_waiting() == 0
+            cluster.node(index).gauges().updates_waiting() == 0
                 && cluster.node(index).live_members() == graph.len()
         })
     }));

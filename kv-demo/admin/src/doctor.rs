@@ -40,16 +40,7 @@ pub fn check_alive(client: &NodeClient) -> Result<(), RequestError> {
 /// # Errors
 ///
 /// [`RequestError`].
-pub fn run(client: &NodeClient, out: &mut impl Write) -> Result<usize, RequestError> {
-    run_with_format(client, MembersFormat::Table, out)
-}
-
-/// Like [`run`], with a choice between text and JSON.
-///
-/// # Errors
-///
-/// [`RequestError`].
-pub fn run_with_format(
+pub fn run(
     client: &NodeClient,
     format: MembersFormat,
     out: &mut dyn Write,

@@ -14,7 +14,6 @@
 //! | [`watch`] | `members --watch`, and handlers that run for each change |
 
 mod client;
-#[doc(hidden)]
 pub mod connection;
 pub mod doctor;
 pub mod kv;

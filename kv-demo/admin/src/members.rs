@@ -11,9 +11,6 @@ use kv_config::tag::{Tag, format_tags, has_tags};
 use kv_config::terminal::{escape, escape_json, notify_if_slow};
 
 pub use crate::client::{NodeClient, RequestError};
-// Names in released versions.
-#[doc(hidden)]
-pub use crate::client::{NodeClient as Door, RequestError as AskError};
 use crate::watch::Watch;
 
 /// Output format.
@@ -32,25 +29,12 @@ pub(crate) fn print_json(value: &serde_json::Value, out: &mut impl Write) -> io:
     writeln!(out, "{}", escape_json(&value.to_string()))
 }
 
-/// Prints the members once.
+/// Prints the members that have all of `tags`.
 ///
 /// # Errors
 ///
 /// [`RequestError`].
 pub fn print(
-    client: &NodeClient,
-    format: MembersFormat,
-    out: &mut impl Write,
-) -> Result<(), RequestError> {
-    print_tagged(client, &[], format, out)
-}
-
-/// Prints the members that have all of these tags.
-///
-/// # Errors
-///
-/// [`RequestError`].
-pub fn print_tagged(
     client: &NodeClient,
     tags: &[Tag],
     format: MembersFormat,
@@ -124,25 +108,12 @@ fn rtt_line(view: &RttView) -> String {
     format!("{from} and {to}: {estimated} by their coordinates{}", measured.unwrap_or_default())
 }
 
-/// Prints the members, then each change with its cause, until the node stops.
+/// Prints the members that have all of `tags`, then each change with its cause, until the node stops.
 ///
 /// # Errors
 ///
 /// [`RequestError`]; also when the node stops.
 pub fn watch(
-    client: &NodeClient,
-    format: MembersFormat,
-    out: &mut impl Write,
-) -> Result<(), RequestError> {
-    watch_tagged(client, Vec::new(), format, out)
-}
-
-/// Like [`watch`], for the members that have all of these tags.
-///
-/// # Errors
-///
-/// [`RequestError`]; also when the node stops.
-pub fn watch_tagged(
     client: &NodeClient,
     tags: Vec<Tag>,
     format: MembersFormat,

@@ -16,10 +16,7 @@ use rumormill_mio::Clock;
 use serde_json::json;
 use thiserror::Error;
 
-pub use self::keys::{
-    KeyClient, KeyStep, change_key, install_keys, install_keys_as, list_keys, list_keys_as,
-    remove_key, use_key,
-};
+pub use self::keys::{KeyClient, list_keys};
 use crate::client::{NodeClient, RequestError};
 use crate::members::{MembersFormat, print_json};
 use crate::routing::is_live_node;
@@ -88,17 +85,6 @@ fn seconds(duration: Duration) -> String {
 ///
 /// [`OperateError`]; also if no member answered.
 pub fn join(
-    addr: &SeedAddr,
-    seeds: &[String],
-    wait: Duration,
-    out: &mut impl Write,
-) -> Result<(), OperateError> {
-    join_as(addr, seeds, wait, MembersFormat::Table, out)
-}
-
-/// Like [`join`], with a choice of the output format.
-#[doc(hidden)]
-pub fn join_as(
     addr: &SeedAddr,
     seeds: &[String],
     wait: Duration,
@@ -187,13 +173,7 @@ fn print_join(
 /// # Errors
 ///
 /// [`OperateError`]; also if there is no such member, or if it is alive.
-pub fn forget(addr: &SeedAddr, name: &str, out: &mut impl Write) -> Result<(), OperateError> {
-    forget_as(addr, name, MembersFormat::Table, out)
-}
-
-/// Like [`forget`], with a choice of the output format.
-#[doc(hidden)]
-pub fn forget_as(
+pub fn forget(
     addr: &SeedAddr,
     name: &str,
     format: MembersFormat,
@@ -206,35 +186,13 @@ pub fn forget_as(
     Ok(writeln!(out, "{} is forgotten", escape(name))?)
 }
 
-/// Makes the node leave the cluster and stop, and waits for both.
-///
-/// The call also succeeds if the node had to give up keys or messages. The output then says so.
-///
-/// # Errors
-///
-/// [`OperateError`].
-pub fn leave(addr: &SeedAddr, wait: Duration, out: &mut impl Write) -> Result<(), OperateError> {
-    leave_as(addr, wait, MembersFormat::Table, out)
-}
-
-/// Like [`leave`], with a choice of the output format.
-#[doc(hidden)]
-pub fn leave_as(
-    addr: &SeedAddr,
-    wait: Duration,
-    format: MembersFormat,
-    out: &mut impl Write,
-) -> Result<(), OperateError> {
-    leave_and_report_losses(addr, wait, false, format, out).map(drop)
-}
-
 /// Like [`leave`], with a choice of the output format. Returns whether the node has given up keys or messages.
 /// If the call `decommissions` the node, the keys that only its disk has count as given up.
 ///
 /// # Errors
 ///
 /// [`OperateError`].
-pub fn leave_and_report_losses(
+pub fn leave(
     addr: &SeedAddr,
     wait: Duration,
     decommissions: bool,
@@ -337,7 +295,9 @@ mod tests {
             // The server accepts the request, but does not answer before the client gives up.
             let _ = next().read_to_end(&mut Vec::new());
         });
-        let error = leave(&addr, Duration::from_secs(1), &mut Vec::new()).unwrap_err();
+        let error =
+            leave(&addr, Duration::from_secs(1), false, MembersFormat::Table, &mut Vec::new())
+                .unwrap_err();
         assert!(matches!(error, OperateError::HandingOver), "{error}");
         node.join().unwrap();
     }
@@ -347,7 +307,8 @@ mod tests {
         let addr: SeedAddr = "127.0.0.1:1".parse().unwrap();
         let refusal = |seeds: &[&str], wait| {
             let seeds: Vec<String> = seeds.iter().map(ToString::to_string).collect();
-            join(&addr, &seeds, Duration::from_secs(wait), &mut Vec::new()).unwrap_err()
+            join(&addr, &seeds, Duration::from_secs(wait), MembersFormat::Table, &mut Vec::new())
+                .unwrap_err()
         };
         assert!(refusal(&[], 1).to_string().contains("kv-demo join HOST"));
         assert!(refusal(&["a:b"], 1).to_string().contains("host:port"));

@@ -15,13 +15,6 @@ use serde_json::{Value, json};
 use crate::client::{NodeClient, RequestError, encode_path};
 use crate::members::{MembersFormat, print_json};
 
-// Names in released versions.
-#[doc(hidden)]
-pub use self::{
-    HealthCheck as Checked, RENEW_EVERY as BEAT_EVERY, ServiceDefinition as Wanted,
-    deregister as remove, register as add, renew as keep,
-};
-
 /// Definition of a service from the command line.
 #[derive(Clone, Debug, Default)]
 pub struct ServiceDefinition {
@@ -118,7 +111,6 @@ pub fn deregister(client: &NodeClient, id: &str) -> Result<(), RequestError> {
 }
 
 /// Prints the result of a change as JSON, such as `{"registered":"web"}`. As text, a change prints nothing.
-#[doc(hidden)]
 pub fn print_change(
     change: &str,
     id: &str,

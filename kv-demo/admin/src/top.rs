@@ -39,10 +39,6 @@ const LATEST: [Column; 3] = [
     Column::words("value").unless(""),
 ];
 
-// Name in released versions.
-#[doc(hidden)]
-pub use self::render as picture;
-
 /// Formats the node, its members, its last writes and the latest keys, fitted to `width` columns and, if
 /// given, `height` rows.
 #[must_use]

@@ -89,6 +89,18 @@ pub struct CellSetup {
     pub fsync: Fsync,
     /// Number of servers that found a new cell; 0 to only join one.
     pub expect: usize,
+    /// Settings that nodes have, too.
+    pub server: ServerOptions,
+    /// Minimum TTL of new sessions.
+    pub session_ttl_min: Duration,
+    /// Address of a second Redis port, which presents itself as a Sentinel.
+    pub resp_sentinel: Option<SocketAddr>,
+    /// File from which the keys in [`settings`](Self::settings) were read. Without it the keys cannot be changed.
+    pub key_file: Option<KeyFile>,
+    /// Named tokens and the audit log.
+    pub access: Access,
+    /// TLS of the HTTP port. If present, only TLS is accepted.
+    pub http_tls: Option<HttpTls>,
 }
 
 /// Configuration of the gossip with other datacentres.
@@ -132,7 +144,7 @@ pub enum CellError {
     Token(#[from] SecretError),
     /// The token contains characters that cannot be sent in an HTTP header.
     #[error("--http-token-file or KV_DEMO_HTTP_TOKEN: {0}")]
-    Unspeakable(#[from] InvalidToken),
+    InvalidToken(#[from] InvalidToken),
     /// The Redis port cannot be bound.
     #[error("--resp {addr}: {source} (choose another port, or an address of this machine)")]
     Redis {
@@ -168,51 +180,11 @@ pub enum CellError {
 ///
 /// [`CellError`]
 pub fn run(setup: &CellSetup) -> Result<(), CellError> {
-    run_with(setup, &ExtraSettings::default())
-}
-
-/// Settings beside those of [`CellSetup`], which programs build field by field and which therefore cannot grow.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct ExtraSettings {
-    /// Settings that nodes have, too.
-    pub server: ServerOptions,
-    /// Minimum TTL of new sessions.
-    pub session_ttl_min: Duration,
-    /// Address of a second Redis port, which presents itself as a Sentinel.
-    pub resp_sentinel: Option<SocketAddr>,
-    /// File from which the keys in [`CellSetup::settings`] were read. Without it the keys cannot be changed.
-    pub key_file: Option<KeyFile>,
-    /// Named tokens and the audit log.
-    pub access: Access,
-    /// TLS of the HTTP port. If present, only TLS is accepted.
-    pub http_tls: Option<HttpTls>,
-}
-
-impl Default for ExtraSettings {
-    fn default() -> Self {
-        Self {
-            server: ServerOptions::default(),
-            session_ttl_min: http::SESSION_TTL_MIN,
-            resp_sentinel: None,
-            key_file: None,
-            access: Access::default(),
-            http_tls: None,
-        }
-    }
-}
-
-/// Like [`run`], with further settings.
-///
-/// # Errors
-///
-/// [`CellError`]
-pub fn run_with(setup: &CellSetup, extra: &ExtraSettings) -> Result<(), CellError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let system = |source| CellError::System { what: "watch sockets", source };
     let mut setup = setup.clone();
-    let key_store = open_keys(&mut setup, extra)?;
-    runtime.map_err(system)?.block_on(serve(&setup, extra, key_store))
+    let key_store = open_keys(&mut setup)?;
+    runtime.map_err(system)?.block_on(serve(&setup, key_store))
 }
 
 /// Validates the settings as far as that is possible without the server's ports and directory. The result keeps the
@@ -220,9 +192,9 @@ pub fn run_with(setup: &CellSetup, extra: &ExtraSettings) -> Result<(), CellErro
 ///
 /// # Errors
 ///
-/// The [`CellError`] that [`run_with`] would return.
-pub fn check(setup: &CellSetup, extra: &ExtraSettings) -> Result<Plan, CellError> {
-    let plan = Plan::new(setup, extra)?;
+/// The [`CellError`] that [`run`] would return.
+pub fn check(setup: &CellSetup) -> Result<Plan, CellError> {
+    let plan = Plan::new(setup)?;
     for node in plan.wan_node.iter().chain([&plan.node]) {
         kv_config::advertised::check(node.bind, node.advertise).map_err(ServeError::from)?;
     }
@@ -230,8 +202,8 @@ pub fn check(setup: &CellSetup, extra: &ExtraSettings) -> Result<Plan, CellError
 }
 
 /// Opens the store of the server's keys, and gives `setup` the keys that the server had when it stopped.
-fn open_keys(setup: &mut CellSetup, extra: &ExtraSettings) -> Result<Option<KeyStore>, CellError> {
-    let Some(file) = extra.key_file.clone() else { return Ok(None) };
+fn open_keys(setup: &mut CellSetup) -> Result<Option<KeyStore>, CellError> {
+    let Some(file) = setup.key_file.clone() else { return Ok(None) };
     let (store, ring) = KeyStore::open(file, &setup.settings.wire.keyring, Some(&setup.data_dir))
         .map_err(|error| CellError::System {
         what: "read the saved keys",
@@ -249,23 +221,19 @@ fn peer_addr(setup: &CellSetup) -> Option<SocketAddr> {
     setup.peers.or(is_reserved.then(|| SocketAddr::new(setup.bind.ip(), 0)))
 }
 
-async fn serve(
-    setup: &CellSetup,
-    extra: &ExtraSettings,
-    key_store: Option<KeyStore>,
-) -> Result<(), CellError> {
+async fn serve(setup: &CellSetup, key_store: Option<KeyStore>) -> Result<(), CellError> {
     for hint in &setup.hints {
         tracing::warn!("{hint}");
     }
-    let Plan { token, password, redis_tls, node, wan_node } = Plan::new(setup, extra)?;
+    let Plan { token, password, redis_tls, node, wan_node } = Plan::new(setup)?;
     let (addr, bind_error) = (setup.http, |source| CellError::Bind { addr: setup.http, source });
     let listener = TcpListener::bind(addr).await.map_err(bind_error)?;
     rumormill_host::socket::set_server_options(&listener);
     let redis =
-        setup.resp.map(|addr| BoundRedisPort::new(addr, extra, password, redis_tls)).transpose()?;
+        setup.resp.map(|addr| BoundRedisPort::new(addr, setup, password, redis_tls)).transpose()?;
     let http = listener.local_addr().map_err(bind_error)?;
-    let tags = plan::tags(setup, extra, http, redis.as_ref().map(BoundRedisPort::addr));
-    let plain_http = extra.http_tls.is_none().then_some(http);
+    let tags = plan::tags(setup, http, redis.as_ref().map(BoundRedisPort::addr));
+    let plain_http = setup.http_tls.is_none().then_some(http);
     let mut server = start_server(setup, node, plain_http, tags).await?;
     let membership = Membership::start(server.cluster(), setup);
     let wan = match setup.wan.as_ref().zip(wan_node) {
@@ -273,20 +241,24 @@ async fn serve(
         None => None,
     };
     let pool = wan.as_ref().map(|wan| wan.pool().clone());
-    let options = http::HttpOptions { token, datacenter: setup.datacenter.clone(), wan };
-    let mut extra_options = http::ExtraHttpOptions::default();
-    extra_options.session_ttl_min = extra.session_ttl_min;
-    extra_options.access = extra.access.clone();
-    extra_options.members = Some(membership);
-    extra_options.tls = extra.http_tls.clone();
+    let mut options = http::HttpOptions {
+        token,
+        datacenter: setup.datacenter.clone(),
+        wan,
+        session_ttl_min: setup.session_ttl_min,
+        local_routes: None,
+        access: setup.access.clone(),
+        tls: setup.http_tls.clone(),
+        members: Some(membership),
+    };
     let keys = EncryptionKeys::new(server.cluster(), pool.as_ref(), key_store);
-    keys.add_routes(&mut extra_options);
+    keys.add_routes(&mut options);
     if setup.settings.preset == Preset::Serf {
         tokio::spawn(keys.answer_serf());
     }
-    let http_port = http::serve_with(listener, &server, options, extra_options)?;
+    let http_port = http::serve(listener, &server, options)?;
     let redis = redis.map(|redis| redis.open(&server)).transpose()?;
-    announce_start(&server, http_port.addr(), setup, extra.server.log_format);
+    announce_start(&server, http_port.addr(), setup);
     follow_names(server.cluster(), &setup.resolver, &setup.seeds);
     let called = server.called().to_vec();
     tokio::spawn(forget_start_addresses(server.handle(), server.cluster().clone(), called));
@@ -294,7 +266,7 @@ async fn serve(
     let system = |source| CellError::System { what: "handle signals", source };
     // An error means that the server has already stopped.
     let end = move |stop| signal.send(stop).unwrap_or_default();
-    let access = extra.access.clone();
+    let access = setup.access.clone();
     signals::on_stop_or_reload(end, move || reload(&access)).map_err(system)?;
     let (handle, targets) = (server.handle(), JoinTargets::new(&server, &setup.seeds));
     tokio::select! {
@@ -363,18 +335,13 @@ async fn stop(server: Server, http_port: HttpPort, redis: Option<RedisPort>, poo
 }
 
 /// Logs the server's name and addresses, and warns if its gossip is not encrypted.
-fn announce_start(
-    server: &Server,
-    clients: SocketAddr,
-    setup: &CellSetup,
-    format: Option<LogFormat>,
-) {
+fn announce_start(server: &Server, clients: SocketAddr, setup: &CellSetup) {
     let (gossip, peers) = (server.cluster().local_addr(), server.peer_addr());
     let (name, advertised) =
         server.cluster().call(|node, _| (node.local().name.clone(), node.local().addr));
     tracing::info!(%gossip, %peers, %clients, %name, %advertised, "the server runs; it serves when the cell has a leader");
     let Some(plaintext) = greeting::describe_plaintext(&setup.settings.wire) else { return };
-    if format == Some(LogFormat::Json) {
+    if setup.server.log_format == Some(LogFormat::Json) {
         tracing::warn!("this server's gossip {plaintext}");
     } else if tracing::enabled!(tracing::Level::WARN) {
         // This is a plain line like a node's, so that a search for WARN in a healthy server's log still finds nothing.

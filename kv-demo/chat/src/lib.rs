@@ -28,5 +28,4 @@ mod quorum_loss;
 pub mod run;
 mod tags;
 
-pub use link_faults as rough;
 pub use run::{ChatError, ChatSetup, run};

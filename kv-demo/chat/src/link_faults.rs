@@ -23,8 +23,6 @@ pub struct LinkFaults {
     pub drop: Ratio,
 }
 
-pub use LinkFaults as Roughness;
-
 /// A group member with simulated link faults.
 ///
 /// With faults, a broadcast is sent as one copy per member, so that each copy can be delayed or dropped on its own.

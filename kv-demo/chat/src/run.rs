@@ -41,8 +41,10 @@ pub struct ChatSetup {
     pub seeds: Vec<Seed>,
     /// Parameters of gossip.
     pub settings: Settings,
+    /// Whether the member forwards the broadcasts of other memberlist programs.
+    pub forwards_foreign: bool,
     /// Simulated faults of the links to other members.
-    pub roughness: LinkFaults,
+    pub link_faults: LinkFaults,
     /// Whether to stay until the input of all members has ended.
     pub stays: bool,
     /// Timeout without any progress for lines from a pipe.
@@ -57,38 +59,14 @@ pub struct ChatSetup {
 ///
 /// [`ChatError`]
 pub fn run(setup: &ChatSetup) -> Result<(), ChatError> {
-    run_as_guest(setup, true)
-}
-
-/// Like [`run`], with the choice of whether the member forwards the broadcasts of other memberlist programs.
-///
-/// # Errors
-///
-/// [`ChatError`]
-pub fn run_as_guest(setup: &ChatSetup, forwards_foreign: bool) -> Result<(), ChatError> {
-    run_with_params(
-        setup,
-        setup.settings.params_with(setup.settings.guest_config(forwards_foreign))?,
-    )
-}
-
-/// Like [`run`], with parameters of gossip that the caller has built from [`ChatSetup::settings`].
-///
-/// # Errors
-///
-/// [`ChatError`]
-pub fn run_with_params(setup: &ChatSetup, params: rumormill::Params) -> Result<(), ChatError> {
+    let params = rumormill::Params::try_from(setup.settings.guest_config(setup.forwards_foreign))?;
     let system = |what| move |source| ChatError::System { what, source };
     let (mut runtime, handle) = Runtime::new(Chat::default())?;
-    let node = runtime.add(NodeOptions {
-        name: setup.name.as_deref().map(NodeName::new).transpose()?,
-        bind: setup.bind,
-        advertise: None,
-        params,
-        incarnation: None,
-        // The program has judged its settings already, and its refusals name flags instead of methods.
-        insecure: true,
-    })?;
+    let name = setup.name.as_deref().map(NodeName::new).transpose()?;
+    let mut options = NodeOptions::new(name, setup.bind, params);
+    // The program has judged its settings already, and its refusals name flags instead of methods.
+    options.insecure = true;
+    let node = runtime.add(options)?;
     let tags = Tags { group: setup.group.clone(), order: setup.order };
     runtime.call(node, |node, now| tags.announce(node, now, None))?;
     let seat = join_group(&mut runtime, node, setup, &tags).map_err(system("draw a seed"))?;
@@ -148,7 +126,7 @@ fn join_group(
 ) -> io::Result<MachineDriver<FaultyMulticast>> {
     let settings =
         multicast::Settings { order: setup.order, expect: setup.expect, seed: entropy()? };
-    let (seed, link_faults) = (u64::from_ne_bytes(entropy()?), setup.roughness);
+    let (seed, link_faults) = (u64::from_ne_bytes(entropy()?), setup.link_faults);
     let tags = tags.clone();
     Ok(runtime.call(node, |node, now| {
         let belongs = Box::new(move |member: &Member<'_>| tags.include(member));

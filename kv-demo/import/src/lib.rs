@@ -37,8 +37,6 @@ use thiserror::Error;
 
 pub use connection::Endpoint;
 pub use databases::DatabaseChoice;
-#[doc(hidden)]
-pub use follow::MissingKey as Missing;
 pub use follow::{Import, Intent, MissingKey, Outcome};
 
 /// Interval of progress reports, to the user and to the source.

@@ -8,15 +8,14 @@ use clap::Args;
 use clap::builder::{
     NonEmptyStringValueParser, PossibleValue, PossibleValuesParser, TypedValueParser,
 };
-use kv_chat::rough::Roughness;
+use kv_chat::link_faults::LinkFaults;
 use kv_chat::{ChatError, ChatSetup};
 use kv_config::exposure::{self, Credential, Exposure, Insecure, InsecureParser, Port, PortKind};
 use kv_config::greeting::quoted;
-use kv_config::settings::{Settings, with_follow_paths};
+use kv_config::settings::Settings;
 use kv_config::terminal::tell;
 use kv_config::wire::{WireError, WireOptions};
 use kv_config::{Mode, Overrides, Preset, Seed, SeedAddr};
-use rumormill::{ConfigError, Params};
 use rumormill_group::driver::GROUP_LEN_MAX;
 use rumormill_group::multicast::Order;
 use rumormill_group::multicast::total::Way;
@@ -169,16 +168,13 @@ impl ChatArgs {
             bind,
             invitation: Some(self.invitation(bind)),
             seeds,
-            settings: Settings {
-                wire,
-                ..Settings::new(self.profile, Mode::Matching, Overrides::default())
-            },
-            roughness: Roughness { delay: millis(self.delay), drop: self.drop },
+            settings: Settings { wire, ..self.settings() },
+            forwards_foreign: self.forward_foreign.unwrap_or(true),
+            link_faults: LinkFaults { delay: millis(self.delay), drop: self.drop },
             stays: self.stay,
             timeout: millis(self.timeout),
         };
-        let params = self.params(&setup.settings).map_err(ChatError::from)?;
-        Ok(kv_chat::run::run_with_params(&setup, params)?)
+        Ok(kv_chat::run(&setup)?)
     }
 
     /// Refuses a chat that strangers could join.
@@ -192,9 +188,10 @@ impl ChatArgs {
         StartSettings { role, exposure, seeds, lacks_storage: false, allows_trial: false }.check()
     }
 
-    fn params(&self, settings: &Settings) -> Result<Params, ConfigError> {
-        let config = settings.guest_config(self.forward_foreign.unwrap_or(true));
-        with_follow_paths(settings.params_with(config)?, self.follow_paths)
+    /// Returns the gossip settings, without the label and the keys.
+    fn settings(&self) -> Settings {
+        let defaults = Settings::new(self.profile, Mode::Matching, Overrides::default());
+        Settings { follow_paths: self.follow_paths, ..defaults }
     }
 
     /// Command for other members to join the group, without the address.
@@ -239,10 +236,9 @@ mod tests {
             let line = format!("kv-demo chat --group a {flags}");
             environment::read(line.split_whitespace().map(Into::into).collect(), |_| None)
         };
-        let settings = Settings::new(Preset::Lan, Mode::Matching, Overrides::default());
         for (flags, is_on) in [("", false), ("--follow-paths", true)] {
             let Command::Chat(args) = read(flags).unwrap().command else { panic!("a chat") };
-            assert_eq!(args.params(&settings).unwrap().extra().follow_paths, is_on);
+            assert_eq!(args.settings().params().unwrap().follow_paths, is_on);
             assert_eq!(args.invitation(default_bind(&[])).ends_with(" --follow-paths"), is_on);
         }
         assert!(read("--follow-paths --cell 127.0.0.1").is_err(), "a cell's chat uses no gossip");

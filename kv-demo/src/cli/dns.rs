@@ -51,7 +51,7 @@ mod tests {
             let line = format!("kv-demo node {flags}");
             let cli = Cli::try_parse_from(line.split_whitespace()).map_err(|it| it.to_string())?;
             let Command::Node(args) = cli.command else { panic!("a node") };
-            Ok::<_, String>(args.storage().dns)
+            Ok::<_, String>(args.unchecked_setup().dns)
         };
         assert_eq!(setup(""), Ok(None));
         let usual = setup("--dns ::1").unwrap().unwrap();
@@ -71,7 +71,7 @@ mod tests {
             let line = format!("kv-demo node --dns ::1 {flag}");
             let cli = Cli::try_parse_from(line.split_whitespace()).unwrap();
             let Command::Node(args) = cli.command else { panic!("a node") };
-            assert_eq!(args.extra_settings().dns_sorts_by_distance, expected);
+            assert_eq!(args.unchecked_setup().dns_sorts_by_distance, expected);
         }
     }
 }

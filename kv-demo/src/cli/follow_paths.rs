@@ -106,8 +106,7 @@ mod tests {
         };
         let cli = environment::read(line.split_whitespace().map(Into::into).collect(), variable);
         let Command::Node(args) = cli.unwrap().command else { panic!("a node") };
-        let follows_paths = args.extra_settings().server.follow_paths;
-        args.setup().map(|_| follows_paths).map_err(|error| error.to_string())
+        args.setup().map(|setup| setup.settings.follow_paths).map_err(|error| error.to_string())
     }
 
     #[test]

@@ -27,7 +27,7 @@ pub(crate) struct JoinArgs {
 
 impl JoinArgs {
     pub(crate) fn run(&self) -> Result<(), OperateError> {
-        operate::join_as(
+        operate::join(
             &self.http,
             &self.seeds,
             millis(self.timeout),
@@ -49,7 +49,7 @@ pub(crate) struct ForgetArgs {
 
 impl ForgetArgs {
     pub(crate) fn run(&self) -> Result<(), OperateError> {
-        operate::forget_as(&self.http, &self.name, format(), &mut io::stdout().lock())
+        operate::forget(&self.http, &self.name, format(), &mut io::stdout().lock())
     }
 }
 
@@ -70,13 +70,7 @@ impl LeaveArgs {
     /// Makes the node leave, and returns whether it has given up keys or messages.
     pub(crate) fn run(&self) -> Result<bool, OperateError> {
         let out = &mut io::stdout().lock();
-        operate::leave_and_report_losses(
-            &self.http,
-            millis(self.timeout),
-            self.decommission,
-            format(),
-            out,
-        )
+        operate::leave(&self.http, millis(self.timeout), self.decommission, format(), out)
     }
 }
 
@@ -132,7 +126,7 @@ impl KeysArgs {
         let (addr, out) = (&self.http, &mut io::stdout().lock());
         let client = || KeyClient::new(addr, self.encrypt_key_file.as_deref(), format());
         match &self.command {
-            KeysCommand::List => operate::list_keys_as(addr, format(), out),
+            KeysCommand::List => operate::list_keys(addr, format(), out),
             KeysCommand::Install { file } => client()?.install(file, out),
             KeysCommand::Use { fingerprint, force } => {
                 client()?.change(&KeyChange::Use(fingerprint.clone()), *force, out)

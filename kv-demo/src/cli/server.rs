@@ -22,6 +22,10 @@ use super::tls::HttpTlsArgs;
 use super::values::{self, Listed, unlisted};
 
 #[derive(Debug, Args)]
+#[allow(
+    rustdoc::broken_intra_doc_links,
+    reason = "these comments are help texts, in which `[::]` is an address"
+)]
 pub(super) struct ServerArgs {
     /// Address to listen on for gossip, UDP and TCP. ADDR is an IP address, an interface such as eth1, or a subnet such as
     /// 192.168.56.0/24. If this host or a member to join has only IPv6, the default is [::]:7946 instead [default:

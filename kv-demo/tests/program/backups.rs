@@ -6,8 +6,8 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use kv_demo::disk::{Disk, DiskError, Fsync};
-use kv_demo::members::NodeClient;
+use kv_admin::members::NodeClient;
+use kv_node::disk::{Disk, DiskError, Fsync};
 
 use crate::common::{Cell, Dir, Node, binary, refusal, wait_for};
 

@@ -5,7 +5,7 @@ use std::process::Stdio;
 
 use crate::common::{Dir, binary, refusal, signal_process, wait_for};
 use crate::pages::{film, receivers, recorded};
-use kv_demo::report::Results;
+use kv_lab::report::Results;
 use serde_json::Value;
 
 /// A small and fast experiment with its own numbers.

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use crate::common::{Dir, binary, refusal, signal_process, wait_for};
-use kv_demo::report::Results;
+use kv_lab::report::Results;
 use serde_json::Value;
 
 /// Environment variable that marks every process of a test, with the test's folder as value.

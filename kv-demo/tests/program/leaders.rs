@@ -1,8 +1,9 @@
 //! Leader election: by each node's own view, and by a majority.
 
 use crate::common::{Dir, Node, binary, misuse, refusal, wait_for};
-use kv_demo::members::NodeClient;
-use kv_demo::node::{Algorithm, BasisView, LeaderQuery, LeaderView};
+use kv_admin::members::NodeClient;
+use kv_config::answers::{BasisView, LeaderQuery, LeaderView};
+use kv_node::node::Algorithm;
 
 fn leader(node: &Node) -> LeaderView {
     NodeClient::new(node.http).leader(&LeaderQuery::default(), None).unwrap()

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use crate::common::dns::Dns;
 use crate::common::{Cell, Dir, Node, binary, free_ports, lenient_http, refusal, wait_for};
-use kv_demo::keys::{Fingerprint, KeyFile};
-use kv_demo::node::ChangeKind;
+use kv_config::answers::ChangeKind;
+use kv_config::keys::{Fingerprint, KeyFile};
 use rumormill::Keyring;
 
 /// Runs `kv-demo COMMAND --http ADDR`.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Output;
 
 use crate::common::{Dir, binary};
-use kv_demo::report::Results;
+use kv_lab::report::Results;
 
 /// An unfinished experiment of one run on a ring of four: only its traces exist.
 fn traces(test: &str) -> (Dir, PathBuf) {

@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use kv_demo::members::NodeClient;
-use kv_demo::node::{ChangeKind, StatusView};
+use kv_admin::members::NodeClient;
+use kv_config::answers::{ChangeKind, StatusView};
 
 use crate::common::{Cell, Dir, Node, binary, lenient_http, strict_http, wait_for};
 

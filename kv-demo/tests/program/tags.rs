@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::{Child, Stdio};
 
 use crate::common::{Dir, Node, binary, misuse, refusal, signal_process, wait_for};
-use kv_demo::node::ChangeKind;
+use kv_config::answers::ChangeKind;
 
 /// Output of `kv-demo members` for a node.
 fn shown(node: &Node, flags: &[&str]) -> String {
@@ -189,7 +189,7 @@ fn changes_missed_during_a_slow_handler_are_caught_up() {
     a.wait_live(2);
     wait_for("the node has forgotten when b joined", || {
         let _ = binary().args(["join", "--http", &a.http.to_string()]).args(&nobody).output();
-        let changes: Vec<kv_demo::node::Change> =
+        let changes: Vec<kv_config::answers::Change> =
             serde_json::from_str(&a.get("/events").1).unwrap();
         (!changes.iter().any(|it| it.what == ChangeKind::Joined && it.member == "b")).then_some(())
     });

@@ -13,17 +13,13 @@ use crate::experiment::flood;
 use crate::subject;
 use crate::trace::{TraceFileError, TraceWriter};
 
-/// Runs a task at an address, with its files in a folder, until the coordinator closes standard input.
+/// Runs a task at an address, with its files in a folder, until the coordinator closes standard input. A node
+/// encrypts its gossip with `key`.
 ///
 /// # Errors
 ///
 /// Reason for a failure, in one line.
-pub fn run(job: &Job, bind: IpAddr, dir: &Path) -> Result<(), Box<dyn Error>> {
-    run_with(job, bind, dir, false, None)
-}
-
-/// Like [`run`], with the choice of whether a node follows paths, and with the key of its gossip.
-pub(crate) fn run_with(
+pub(crate) fn run(
     job: &Job,
     bind: IpAddr,
     dir: &Path,
@@ -38,7 +34,8 @@ pub(crate) fn run_with(
             let trace = TraceWriter::new(file, trace_format);
             let mut settings = Settings::new(preset, mode, overrides.obeyed_by(mode));
             settings.wire.keyring = key.map(GossipKey::to_keyring).unwrap_or_default();
-            Ok(subject::run(&job.name(), bind, settings, follows_paths, trace)?)
+            settings.follow_paths = follows_paths;
+            Ok(subject::run(&job.name(), bind, settings, trace)?)
         }
     }
 }

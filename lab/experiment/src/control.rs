@@ -8,9 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::trace::RumorTag;
 
-// Names of earlier versions.
-pub use self::{NodeCommand as Order, NodeReport as Report};
-
 /// Command from the coordinator to a node, one per line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "order", rename_all = "kebab-case")]

@@ -55,13 +55,15 @@ impl Phase {
     /// Builds the parameters of this phase. `settings` must contain the node's neighbours, except while it is silent.
     pub(crate) fn params(self, settings: &Settings) -> Result<Params, ConfigError> {
         let config = running_config(settings);
-        settings.params_with(match self {
+        Params::try_from(match self {
             // Scheduling these timers draws no random number, so this phase leaves the run of a seed as it is.
             Self::Advertising => Config { stagger: Stagger::Start, heal_interval: None, ..config },
             Self::Silent => Config {
                 gossip_interval: None,
                 probe_interval: None,
                 push_pull_interval: None,
+                // A silent node has no gossip ticks and thus no relays, so it cannot follow paths.
+                follow_paths: false,
                 ..config
             },
             Self::Joining { push_pull_ms, retransmit_mult } => {

@@ -29,10 +29,6 @@ use published::verdict;
 
 pub use published::{PublishedComparison, PublishedCost, Reliability};
 
-// Names of earlier versions.
-pub use self::{CrashResults as Deaths, PlumtreePlan as Plan, PlumtreeResults as Outcome};
-pub use published::{PublishedComparison as Beside, PublishedCost as Cost};
-
 /// Maximum number of nodes. Memory grows with their number.
 pub const NODES_MAX: usize = 100_000;
 /// Number of neighbours per node: log10 of ten thousand, plus one.

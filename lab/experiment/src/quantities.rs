@@ -24,10 +24,10 @@ const BIT_UNITS: [(&str, u64); 4] =
 /// A link queues the bytes of a tenth of a second, but at least this many. It drops further datagrams.
 const QUEUE_BYTES_MIN: u64 = 32 << 10;
 
-/// Error for an invalid extra option, or one that the experiment cannot honour. The message names the fix.
+/// Error for an invalid payload or bandwidth, or one that the experiment cannot honour. The message names the fix.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{0}")]
-pub struct ExtraOptionError(pub(crate) String);
+pub struct OptionError(pub(crate) String);
 
 /// Length of the value that each message writes, such as `100` or `1kB`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,12 +42,12 @@ impl Payload {
 
     /// Checks that the payload fits one datagram. Classic gossip cannot carry more, and mode `matching` would fetch more
     /// over streams, where traces see no copies.
-    pub(crate) fn check(self, settings: &Settings) -> Result<(), ExtraOptionError> {
+    pub(crate) fn check(self, settings: &Settings) -> Result<(), OptionError> {
         let max = settings.config().packet_size_max.saturating_sub(ENVELOPE_LEN);
         if self.0 as usize <= max {
             return Ok(());
         }
-        Err(ExtraOptionError(format!(
+        Err(OptionError(format!(
             "--payload {self} does not fit a datagram of preset {}, and copies are counted in datagrams: \
              use at most {max} bytes",
             settings.preset
@@ -65,17 +65,15 @@ impl Payload {
 }
 
 impl FromStr for Payload {
-    type Err = ExtraOptionError;
+    type Err = OptionError;
 
-    fn from_str(text: &str) -> Result<Self, ExtraOptionError> {
+    fn from_str(text: &str) -> Result<Self, OptionError> {
         let units =
             [("KiB", 1 << 10), ("MiB", 1 << 20), ("kB", 1_000), ("MB", 1_000_000), ("B", 1)];
         let bytes = text.parse().ok().or_else(|| parse_quantity(text, &units));
         let bytes = bytes.and_then(|bytes| u32::try_from(bytes).ok()).filter(|bytes| *bytes > 0);
         bytes.map(Self).ok_or_else(|| {
-            ExtraOptionError(format!(
-                "`{text}` is not a size: write bytes from 1, such as 100 or 1kB"
-            ))
+            OptionError(format!("`{text}` is not a size: write bytes from 1, such as 100 or 1kB"))
         })
     }
 }
@@ -111,15 +109,15 @@ impl Bandwidth {
 }
 
 impl FromStr for Bandwidth {
-    type Err = ExtraOptionError;
+    type Err = OptionError;
 
-    fn from_str(text: &str) -> Result<Self, ExtraOptionError> {
+    fn from_str(text: &str) -> Result<Self, OptionError> {
         let plain = text.strip_suffix("/s").unwrap_or(text);
         // `MBps` would be bytes, so only a small b stands for bits here.
         let plain = plain.strip_suffix("bps").map_or(plain.to_owned(), |rest| format!("{rest}bit"));
         let bits = parse_quantity(&plain, &BIT_UNITS);
         bits.filter(|bits| (BITS_MIN..=BITS_MAX).contains(bits)).map(Self).ok_or_else(|| {
-            ExtraOptionError(format!(
+            OptionError(format!(
                 "`{text}` is not a bandwidth: write bits per second with their unit, from 8kbit to \
                  1000Gbit, such as 10Mbit"
             ))

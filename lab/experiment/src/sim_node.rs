@@ -64,11 +64,9 @@ pub fn wall(now: Instant) -> Wall {
 
 impl App for SimNode {
     fn on_event(&mut self, ctl: &mut Ctl<'_>, event: Event) {
-        let via = event.fact.via();
         match event.fact {
-            EventKind::Rumor { id, channel, hop, payload, .. } => {
-                let from = via.expect("somebody passed the rumour on");
-                let arrival = Arrival { id: &id, channel, payload: &payload, from, hop };
+            EventKind::Rumor { id, channel, hop, via, payload } => {
+                let arrival = Arrival { id: &id, channel, payload: &payload, from: via, hop };
                 self.peer.receive(wall(ctl.now()), &arrival);
                 self.rumors.insert(tag(&id));
             }

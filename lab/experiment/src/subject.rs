@@ -6,7 +6,7 @@ use std::io::{self, BufRead as _};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use kv_config::settings::{Settings, with_follow_paths};
+use kv_config::settings::Settings;
 use kv_node_shared::{Arrival, CHANNEL, Observer as _, Wall, wall, wall_before};
 use rumormill::{ConfigError, Datagram, Event, EventKind, Instant, Node, Params};
 use rumormill_mio::{App, Ctl, Handle, HandleError, NodeKey, NodeOptions, Runtime, StartError};
@@ -49,18 +49,17 @@ pub fn run(
     label: &str,
     bind: IpAddr,
     settings: Settings,
-    follows_paths: bool,
     trace: TraceWriter<File>,
 ) -> Result<(), SubjectError> {
     let (params, mut peer) =
         (Phase::Silent.params(&settings)?, Peer::new(settings.mode, Some(trace)));
     // Without probes, as in a comparison, every datagram is a cost of the broadcasts.
     peer.recorder.records_overhead = settings.overrides.probe_interval_ms == Some(PROBES_OFF_MS);
-    let (mut runtime, handle) = Runtime::new(Subject::new(settings, follows_paths, peer))?;
+    let (mut runtime, handle) = Runtime::new(Subject::new(settings, peer))?;
     let bind = SocketAddr::new(bind, 0);
-    let (name, advertise, incarnation) = (None, None, None);
+    let mut options = NodeOptions::new(None, bind, params);
     // The coordinator decides whether the members of an experiment need a key.
-    let options = NodeOptions { name, bind, advertise, params, incarnation, insecure: true };
+    options.insecure = true;
     let key = runtime.add(options)?;
     let (subject, node) = runtime.app_and_node(key);
     subject.key = Some(key);
@@ -80,7 +79,6 @@ pub fn run(
 struct Subject {
     key: Option<NodeKey>,
     settings: Settings,
-    follows_paths: bool,
     peer: Peer<File>,
     barrier: BarrierState,
     live_reported: usize,
@@ -101,25 +99,16 @@ enum BarrierState {
 }
 
 impl Subject {
-    const fn new(settings: Settings, follows_paths: bool, peer: Peer<File>) -> Self {
+    const fn new(settings: Settings, peer: Peer<File>) -> Self {
         Self {
             key: None,
             settings,
-            follows_paths,
             peer,
             barrier: BarrierState::Ahead,
             live_reported: 0,
             infected: Vec::new(),
             report_at: Instant::ZERO,
         }
-    }
-
-    /// Builds the parameters of a phase. A silent node has no gossip ticks and thus no relays, so it cannot follow paths.
-    fn params(&self, phase: Phase) -> Result<Params, ConfigError> {
-        with_follow_paths(
-            phase.params(&self.settings)?,
-            self.follows_paths && phase != Phase::Silent,
-        )
     }
 
     fn obey(&mut self, ctl: &mut Ctl<'_>, key: NodeKey, order: NodeCommand) {
@@ -131,19 +120,19 @@ impl Subject {
             }
             NodeCommand::Start { neighbors, seed, push_pull_ms, retransmit_mult } => {
                 self.settings.neighbors = neighbors;
-                set_params(ctl, key, self.params(Phase::Advertising));
+                set_params(ctl, key, Phase::Advertising.params(&self.settings));
                 // The capabilities depend on the neighbours, which were unknown when the node was created. Setting the
                 // meta writes the node's record again, and nobody has seen the first one.
                 let advertised = ctl.call(key, |node, now| node.set_meta(now, &[]));
                 advertised.expect("an empty meta fits, and the node has not left");
-                set_params(ctl, key, self.params(Phase::Silent));
+                set_params(ctl, key, Phase::Silent.params(&self.settings));
                 let joining = Phase::Joining { push_pull_ms, retransmit_mult };
-                set_params(ctl, key, self.params(joining));
+                set_params(ctl, key, joining.params(&self.settings));
                 let seeds: Vec<SocketAddr> = seed.into_iter().collect();
                 ctl.call(key, |node, now| node.join(now, &seeds));
             }
             NodeCommand::Settle => {
-                set_params(ctl, key, self.params(Phase::Running));
+                set_params(ctl, key, Phase::Running.params(&self.settings));
                 self.barrier = BarrierState::Settling;
             }
             NodeCommand::Write { key: name, value } => self.write(ctl, key, &name, value),
@@ -193,7 +182,7 @@ impl Subject {
             self.live_reported = live;
             control::report(&NodeReport::Live { members: live });
         }
-        if self.barrier == BarrierState::Settling && node.updates_waiting() == 0 {
+        if self.barrier == BarrierState::Settling && node.gauges().updates_waiting() == 0 {
             self.barrier = BarrierState::Passed;
             control::report(&NodeReport::Settled);
         }
@@ -205,13 +194,11 @@ impl App for Subject {
     type Command = Option<NodeCommand>;
 
     fn on_event(&mut self, ctl: &mut Ctl<'_>, _: NodeKey, event: Event) {
-        let via = event.fact.via();
         match event.fact {
-            EventKind::Rumor { id, channel, hop, payload, .. } => {
-                let from = via.expect("somebody passed the rumour on");
+            EventKind::Rumor { id, channel, hop, via, payload } => {
                 // The time of arrival counts, not that of the event's processing.
                 let wall = wall_before(ctl.now().saturating_since(event.at));
-                let arrival = Arrival { id: &id, channel, payload: &payload, from, hop };
+                let arrival = Arrival { id: &id, channel, payload: &payload, from: via, hop };
                 self.peer.receive(wall, &arrival);
                 self.note_infection(wall, ctl.now(), tag(&id));
             }

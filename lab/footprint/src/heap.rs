@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use rumormill::{
-    BootEpoch, Channel, Config, EventKind, ExtraConfig, Identity, Incarnation, Instant, Node,
-    NodeName, Output, Params, StreamId, StreamInput,
+    BootEpoch, Channel, Config, EventKind, Identity, Incarnation, Instant, Node, NodeName, Output,
+    Params, StreamId, StreamInput,
 };
 
 const MEMBERS: usize = 10;
@@ -171,15 +171,14 @@ fn measure(params: &Params, (per_second, len): (u32, usize)) -> String {
 }
 
 fn with_small_limits(config: Config) -> Params {
-    let mut extra = ExtraConfig::default();
-    extra.relay_bytes_max = 64 << 10;
     let config = Config {
+        relay_bytes_max: 64 << 10,
         seen_max: 1_024,
         rumor_queue_bytes_max: 64 << 10,
         payload_cache_bytes_max: 64 << 10,
         ..config
     };
-    Params::try_from(config).and_then(|params| params.with(extra)).expect("the limits are valid")
+    Params::try_from(config).expect("the limits are valid")
 }
 
 fn main() {

@@ -88,14 +88,12 @@ pub trait Machine {
     -> Result<(), Malformed>;
 
     /// Returns a number for one of this machine's broadcasts, if the machine would repeat that broadcast after a timeout.
-    #[doc(hidden)]
     fn identify_broadcast(&self, bytes: &Bytes) -> Option<u64> {
         let _ = bytes;
         None
     }
 
     /// Reports whether gossip is still delivering the broadcast with this number. The last report says `false`.
-    #[doc(hidden)]
     fn handle_transit(&mut self, now: Instant, number: u64, is_in_transit: bool) {
         let _ = (now, number, is_in_transit);
     }

@@ -97,11 +97,6 @@ pub enum VoteMessage {
     },
 }
 
-/// Former name of [`VoteMessage`].
-// A type alias could be deprecated, but variants cannot be imported through one.
-#[doc(no_inline)]
-pub use VoteMessage as Word;
-
 impl VoteMessage {
     const fn epoch(&self) -> u64 {
         match *self {

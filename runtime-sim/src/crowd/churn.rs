@@ -238,7 +238,7 @@ pub fn run(
         trial.run_until(elapsed);
         let running = trial.world.ids().filter_map(|id| trial.world.node(id));
         updates_waiting_max =
-            running.map(Node::updates_waiting).fold(updates_waiting_max, Ord::max);
+            running.map(|node| node.gauges().updates_waiting()).fold(updates_waiting_max, Ord::max);
         if check % CHECKS_PER_SECOND == 0 {
             let before = core::mem::replace(&mut datagrams, trial.world.stats().datagrams);
             let running = trial.world.ids().filter_map(|id| trial.world.node(id)).count();

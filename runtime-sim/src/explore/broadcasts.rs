@@ -9,7 +9,7 @@
 use core::time::Duration;
 use std::sync::LazyLock;
 
-use rumormill::{Channel, Config, EventKind, ExtraConfig, Node, Params};
+use rumormill::{Channel, Config, EventKind, Node, Params};
 
 use super::cluster::SmallCluster;
 use super::fault::name_of;
@@ -171,12 +171,11 @@ impl Subject for Broadcasts {
 
     fn params(&self, member: ProcessId, members: usize) -> Params {
         let mut config = Config::quick();
-        let mut extra = ExtraConfig::default();
         match self.carrier {
             Carrier::Relays | Carrier::Bundles => {
                 config.packet_size_max = RELAY_PACKET_SIZE;
                 config.payload_cache_bytes_max = RELAY_BYTES;
-                extra.relay_bytes_max = RELAY_BYTES;
+                config.relay_bytes_max = RELAY_BYTES;
             }
             Carrier::Trees => {
                 // The links form a ring, so with four members a broadcast needs two hops.
@@ -188,7 +187,7 @@ impl Subject for Broadcasts {
                 config.payload_cache_bytes_max = TREE_CACHE_BYTES;
             }
         }
-        Params::try_from(config).and_then(|it| it.with(extra)).expect("the settings are valid")
+        Params::try_from(config).expect("the settings are valid")
     }
 
     fn act(&mut self, cluster: &mut SmallCluster) {

@@ -74,7 +74,7 @@ fn join_one_by_one(world: &mut World<Recorder>, newcomer: ProcessId, seeds: &[Pr
         let before = failed(world);
         join(world, newcomer, seed);
         time_until(world, HOUR, |world| {
-            let waits = world.node(newcomer).is_some_and(|node| node.seeds_waiting() > 0);
+            let waits = world.node(newcomer).is_some_and(|node| node.gauges().seeds_waiting() > 0);
             !waits || failed(world) > before
         });
         let addr = world.addr(seed);
@@ -171,6 +171,6 @@ fn refused_join(seed: u64, config: &Config) -> RefusedJoin {
     RefusedJoin {
         refused: stats.map(|stats| stats.merges_refused + stats.joins_refused).sum(),
         taken_in: Figure::Count(taken_in as u64),
-        waits: world.node(stranger).is_some_and(|node| node.seeds_waiting() > 0),
+        waits: world.node(stranger).is_some_and(|node| node.gauges().seeds_waiting() > 0),
     }
 }

@@ -71,7 +71,7 @@ fn renew(world: &mut World<Recorder>, nodes: usize, number: u64) {
 
 fn updates_waiting<A: App>(world: &World<A>) -> u64 {
     let nodes = world.ids().filter_map(|id| world.node(id));
-    nodes.map(|node| node.updates_waiting() as u64).sum()
+    nodes.map(|node| node.gauges().updates_waiting() as u64).sum()
 }
 
 pub(super) const MISSED: Field = Field {
@@ -154,7 +154,9 @@ fn storm(seed: u64, mode: Mode) -> (u64, Figure) {
     }
     let quiet = time_until(&mut world, TIMEOUT, |world| {
         let mut nodes = world.ids().filter_map(|id| world.node(id));
-        all_see(world, 16) && nodes.all(|node| node.rumors_waiting() + node.updates_waiting() == 0)
+        all_see(world, 16)
+            && nodes
+                .all(|node| node.gauges().rumors_waiting() + node.gauges().updates_waiting() == 0)
     });
     (sum(&world, |app| app.heard.len() as u64), Figure::Time(quiet))
 }

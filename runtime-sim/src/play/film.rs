@@ -348,8 +348,10 @@ impl Watch for Film {
 
     fn told(&mut self, at: Instant, id: ProcessId, _: &Node, event: &Event) {
         match &event.fact {
-            EventKind::Rumor { id: message, hop, .. } if Some(message.short()) == self.message => {
-                let from = event.fact.via().and_then(member_at).unwrap_or_default();
+            EventKind::Rumor { id: message, hop, via, .. }
+                if Some(message.short()) == self.message =>
+            {
+                let from = member_at(*via).unwrap_or_default();
                 self.heard(at, id.index(), from, hop.unwrap_or_default().into());
             }
             EventKind::Joined { addr, .. } => self.believes(at, id, member_at(*addr), ALIVE),

@@ -270,7 +270,11 @@ impl Stage {
     /// Returns the total number of messages that members have queued for retransmission.
     #[must_use]
     pub fn waiting(&self) -> usize {
-        self.world.ids().filter_map(|id| self.world.node(id)).map(Node::rumors_waiting).sum()
+        self.world
+            .ids()
+            .filter_map(|id| self.world.node(id))
+            .map(|node| node.gauges().rumors_waiting())
+            .sum()
     }
 
     /// The hash of all that has happened.

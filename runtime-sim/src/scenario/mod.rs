@@ -299,11 +299,10 @@ impl Scenario {
         config
     }
 
-    /// Checks a node's configuration, and adds the extra settings of this scenario.
-    fn params(&self, index: usize, config: Config) -> Params {
-        let params =
-            Params::try_from(config).and_then(|params| params.with(Route::of(self).extra(index)));
-        params.expect("a scenario's numbers fit together")
+    /// Adds the relay settings of this scenario to a node's configuration, and checks the result.
+    fn params(&self, index: usize, mut config: Config) -> Params {
+        Route::of(self).configure_relays(index, &mut config);
+        Params::try_from(config).expect("a scenario's numbers fit together")
     }
 
     /// Returns the indexes of a node's overlay neighbours, without duplicates.

@@ -5,7 +5,7 @@
 
 use core::fmt;
 
-use rumormill::{Config, ExtraConfig, Mode, Zone};
+use rumormill::{Config, Mode, Zone};
 
 use super::Scenario;
 use crate::mesh::DrawnMesh;
@@ -59,13 +59,11 @@ impl Route {
         config.find_links = Some(self != Self::Listed && config.coordinates);
     }
 
-    pub(super) fn extra(self, index: usize) -> ExtraConfig {
-        let mut extra = ExtraConfig::default();
+    pub(super) fn configure_relays(self, index: usize, config: &mut Config) {
         if self == Self::SmallMemory {
-            extra.relay_bytes_max = SMALL_MEMORY;
+            config.relay_bytes_max = SMALL_MEMORY;
         }
-        extra.follow_paths = self.mesh().is_some_and(|mesh| mesh.follows_paths(index));
-        extra
+        config.follow_paths = self.mesh().is_some_and(|mesh| mesh.follows_paths(index));
     }
 
     pub(super) const fn mesh(self) -> Option<DrawnMesh> {

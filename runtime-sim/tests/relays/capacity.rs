@@ -145,7 +145,10 @@ fn broadcasts_beyond_the_backlog_are_reported_by_every_member_that_misses_them()
         assert_eq!(cast.node(index).stats().rumors_missed, 5);
     }
     assert_eq!(log.missed.len(), 2);
-    assert!(cast.running().all(|index| cast.node(index).relay_bytes() == 0), "memory is freed");
+    assert!(
+        cast.running().all(|index| cast.node(index).gauges().relay_bytes() == 0),
+        "memory is freed"
+    );
     cast.assert_sound();
 }
 

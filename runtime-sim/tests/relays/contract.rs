@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use rumormill::{ExtraConfig, Params};
+use rumormill::{Config, Params};
 use rumormill_sim::{Bandwidth, Link, Ratio};
 
 use super::{assert_delivered, local};
@@ -18,12 +18,10 @@ const RATE: u64 = 200_000;
 /// Returns four members whose routes have 1 MiB of memory.
 fn small(wait_for_all_members: bool) -> Cast {
     let mut cast = local(0, TROUBLED + 1, |_, _| ());
-    let mut extra = ExtraConfig::default();
-    extra.relay_bytes_max = 1 << 20;
-    extra.wait_for_all_members = wait_for_all_members;
+    let config = Config { relay_bytes_max: 1 << 20, wait_for_all_members, ..Config::quick() };
     for index in 0..cast.size() {
         cast.crash(index);
-        cast.restart_as(index, Params::quick().with(extra.clone()).unwrap());
+        cast.restart_as(index, Params::try_from(config.clone()).unwrap());
         assert!(cast.meet(60 * SECOND));
     }
     cast.run(5 * SECOND);

@@ -57,7 +57,10 @@ fn a_payload_whose_origin_crashes_halfway_is_reported_and_never_told() {
     cast.run(40 * SECOND);
     assert_eq!(cast.heard_by(number), [0; 0]);
     assert_eq!(Vec::from_iter(cast.world.watch().missed.values().copied()), [1; 5]);
-    assert!(cast.running().all(|index| cast.node(index).relay_bytes() == 0), "memory is freed");
+    assert!(
+        cast.running().all(|index| cast.node(index).gauges().relay_bytes() == 0),
+        "memory is freed"
+    );
     cast.assert_sound();
 }
 

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use rumormill::{ExtraConfig, Params};
+use rumormill::{Config, Params};
 use rumormill_sim::{Bandwidth, Silent, Spawn};
 
 use super::{assert_delivered, local, time_to_all};
@@ -34,9 +34,8 @@ fn scale_out(seed: u64, fetch_replays: bool) -> usize {
         cast.world.set_downlink(id(index), LINK);
     }
     let past = write(&mut cast, 15 * SECOND);
-    let mut extra = ExtraConfig::default();
-    extra.fetch_replays = fetch_replays;
-    (2..4).for_each(|index| cast.restart_as(index, Params::quick().with(extra.clone()).unwrap()));
+    let params = Params::try_from(Config { fetch_replays, ..Config::quick() }).unwrap();
+    (2..4).for_each(|index| cast.restart_as(index, params.clone()));
     let present = write(&mut cast, 10 * SECOND);
     cast.run(40 * SECOND);
     assert_delivered(&mut cast, Duration::ZERO, present.clone());

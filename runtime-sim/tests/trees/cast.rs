@@ -144,12 +144,12 @@ impl Watch for Log {
 
     fn told(&mut self, at: Instant, id: ProcessId, node: &Node, event: &Event) {
         match &event.fact {
-            EventKind::Rumor { payload, .. } => {
+            EventKind::Rumor { payload, via, .. } => {
                 if let Some(number) = payload.first_chunk() {
                     let number = u64::from_be_bytes(*number) as usize;
                     self.payloads.entry(number).or_default().insert(payload.to_vec());
                     self.order.entry(id).or_default().push(number);
-                    self.hear(id, number, Receipt { at, from: event.fact.via() });
+                    self.hear(id, number, Receipt { at, from: Some(*via) });
                 }
             }
             EventKind::OverlayDegraded { lost, .. } => self.degraded.push((id, lost.clone())),

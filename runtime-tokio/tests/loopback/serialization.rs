@@ -1,6 +1,6 @@
 //! The feature `serde` of the core. This crate's dev-dependency on `rumormill-mio` enables it.
 
-use rumormill::{Epidemic, ExtraConfig, MemberState, OwnedMember, Stop, Zone};
+use rumormill::{Epidemic, MemberState, OwnedMember, Stop, Zone};
 use serde_json::{from_value, json, to_value};
 
 use super::*;
@@ -57,7 +57,6 @@ fn missing_settings_take_their_defaults() {
     };
     assert_eq!(toml::from_str::<Config>(text).unwrap(), expected);
     assert_eq!(from_value::<Config>(json!({ "heal_interval": null })).unwrap().heal_interval, None);
-    assert_eq!(from_value::<ExtraConfig>(json!({})).unwrap(), ExtraConfig::default());
 }
 
 #[test]
@@ -66,7 +65,7 @@ fn every_duration_is_written_as_text() {
     let written = ["probe_timeout", "probe_interval", "seen_for", "heal_for"].map(|key| &json[key]);
     assert_eq!(written, ["500ms", "1s", "2m", "24h"]);
     // This is how a new field would look whose form was forgotten.
-    assert!(!format!("{json}{}", to_value(ExtraConfig::default()).unwrap()).contains("nanos"));
+    assert!(!json.to_string().contains("nanos"));
 }
 
 #[test]

@@ -20,7 +20,6 @@ impl Password {
     }
 
     /// Parses a SHA-256 hash of 64 hexadecimal digits, as `sha256sum` prints it.
-    #[doc(hidden)]
     #[must_use]
     pub fn from_hex(text: &str) -> Option<Self> {
         let digits = text.chars().map(|digit| u8::try_from(digit.to_digit(16)?).ok());
@@ -29,7 +28,6 @@ impl Password {
     }
 
     /// Returns the hash.
-    #[doc(hidden)]
     #[must_use]
     pub const fn as_bytes(&self) -> &[u8; 32] {
         &self.0
@@ -46,13 +44,6 @@ impl Password {
     #[must_use]
     pub fn matches_request(&self, headers: &HeaderMap, accepts_basic: bool) -> Option<bool> {
         request_secret(headers, accepts_basic).map(|secret| self.matches(&secret))
-    }
-
-    #[doc(hidden)]
-    #[deprecated = "renamed to `matches`"]
-    #[must_use]
-    pub fn is(&self, text: &[u8]) -> bool {
-        self.matches(text)
     }
 }
 

@@ -5,7 +5,6 @@
 //! | [`serve`] | running a server in your own program; it discovers the others by gossip |
 //! | [`http`] | the HTTP API |
 //! | [`redis`] | the Redis port |
-//! | [`client`] | the client of the first release; new programs use [`rumormill_lock`] |
 //!
 //! `kv-demo cell` is such a program: `kv-demo/cell/src/serve.rs` starts a server.
 
@@ -33,7 +32,6 @@
 pub mod backup;
 #[doc(hidden)]
 pub mod cell;
-pub mod client;
 #[doc(hidden)]
 pub mod command;
 mod consensus;

@@ -11,12 +11,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use thiserror::Error;
 
-#[doc(hidden)]
 pub use self::data::encode_cleanup;
 pub use self::data::{DataClient, DataRestore};
 use crate::command::SessionId;
-#[allow(deprecated, reason = "programs of earlier versions use it")]
-pub use rumormill_redis::data::Place;
 pub use rumormill_redis::data::{Dataset, KeyVersion};
 
 /// Maximum number of keys in one part, as in Consul's transactions.
@@ -100,7 +97,6 @@ pub trait KeyClient {
     ) -> Result<Result<u64, ChangeFailure>, Self::NoResponse>;
 
     /// Announces that all further writes revert the restore.
-    #[doc(hidden)]
     fn on_rollback(&mut self) {}
 }
 

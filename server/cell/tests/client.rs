@@ -1,8 +1,9 @@
-//! The client as programs of the first release know it, at three servers in one process.
+//! The blocking client, at three servers in one process.
 
 use std::time::Duration;
 
-use rumormill_coord::client::{Client, ClientError, Entry, GRACE, Mode, Session, Standing, Tree};
+use rumormill_lock::blocking::{Client, Mode, Session};
+use rumormill_lock::{ClientError, Entry, GRACE, Standing, Tree};
 
 use crate::consul::cell::Cell;
 

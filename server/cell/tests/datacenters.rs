@@ -71,7 +71,12 @@ impl Server {
             let wan = Wan::start(&server, datacenter.clone(), options).await.unwrap();
             let addr = wan.pool().cluster().local_addr();
             let token = AccessToken::new(TOKEN).ok();
-            let options = http::HttpOptions { token, datacenter, wan: Some(wan) };
+            let options = http::HttpOptions {
+                token,
+                datacenter,
+                wan: Some(wan),
+                ..http::HttpOptions::default()
+            };
             let port = http::serve(listener, &server, options).unwrap();
             (server, port, addr)
         });

@@ -39,7 +39,8 @@ impl Cell {
             let server = runtime.block_on(Server::start(options)).unwrap();
             seeds.push(server.cluster().local_addr());
             let password = password.map(|text| Password::new(text.as_bytes()));
-            let port = redis::serve(listener, &server, password, None).unwrap();
+            let options = redis::RedisOptions { password, ..redis::RedisOptions::default() };
+            let port = redis::serve(listener, &server, options).unwrap();
             servers.push((server, port));
         }
         let addrs = servers.iter().map(|(_, port)| port.addr()).collect();

@@ -134,21 +134,12 @@ pub fn to_async(
     Ok(TcpListener::from_std(listener)?.tap_io(without_delay))
 }
 
-/// Serves `routes` until `closing` completes, and then finishes requests in progress. At most `connections_max` clients
-/// are connected at a time. Routes get the client's address by `ConnectInfo<SocketAddr>`.
+/// Serves `routes` until `closing` completes, and then finishes requests in progress. Routes get
+/// the client's address by `ConnectInfo<SocketAddr>`.
+///
+/// With `tls`, only TLS connections are served. If `limits` has room for strangers, then `routes` must call
+/// [`accept_client`].
 pub fn serve(
-    listener: impl Listener<Addr = SocketAddr>,
-    connections_max: usize,
-    routes: Router,
-    closing: impl Future<Output = ()> + Send + 'static,
-) -> Pin<Box<dyn Future<Output = ()> + Send>> {
-    let limits = PortLimits { clients: connections_max, strangers: 0 };
-    serve_with_tls(listener, None, PortTokens::default(), limits, routes, closing)
-}
-
-/// Like [`serve`]. With `tls`, only TLS connections are served. If `limits` has room for strangers, then `routes` must
-/// call [`accept_client`].
-pub fn serve_with_tls(
     listener: impl Listener<Addr = SocketAddr>,
     tls: Option<HttpTls>,
     tokens: PortTokens,
@@ -163,7 +154,7 @@ pub fn serve_with_tls(
     Box::pin(serve_any(Box::new(listener), encryption, limits, routes, Box::pin(closing)))
 }
 
-/// Like [`serve_with_tls`] without TLS, but a client that has one of `keys` may encrypt its connection with a
+/// Like [`serve`] without TLS, but a client that has one of `keys` may encrypt its connection with a
 /// [`NoiseStream`](crate::noise::NoiseStream). The routes and the limits treat such a client like any other.
 pub fn serve_with_noise(
     listener: impl Listener<Addr = SocketAddr>,

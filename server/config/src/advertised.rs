@@ -17,14 +17,8 @@ pub fn check(bind: SocketAddr, advertise: Option<SocketAddr>) -> Result<(), Star
     if addr.port() == 0 {
         addr.set_port(bind.port());
     }
-    let options = NodeOptions {
-        name: None,
-        bind: (Ipv4Addr::LOCALHOST, 0).into(),
-        advertise: Some(addr),
-        params: Params::quick(),
-        incarnation: None,
-        insecure: false,
-    };
+    let mut options = NodeOptions::new(None, (Ipv4Addr::LOCALHOST, 0).into(), Params::quick());
+    options.advertise = Some(addr);
     match options.bind() {
         Err(error @ (StartError::LinkLocal { .. } | StartError::BadAdvertiseAddress { .. })) => {
             Err(error)

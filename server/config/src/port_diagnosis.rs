@@ -12,10 +12,6 @@ use rumormill_basics::refusal_code::RefusalCode;
 use crate::SeedAddr;
 use crate::member_role::is_server_of_cell;
 
-// Names in released versions.
-#[doc(hidden)]
-pub use self::{diagnose_cell_port as instead_of_cell, diagnose_node_port as instead_of_node};
-
 /// Beginning of the message about a gossip address where another service answers.
 pub const NO_GOSSIP: &str = "not a gossip port";
 /// Message about a seed where only a server of a cell was joined.
@@ -125,14 +121,12 @@ pub fn is_cell(addr: &SeedAddr) -> bool {
 }
 
 /// Returns whether a node answers at the address.
-#[doc(hidden)]
 #[must_use]
 pub fn is_node(addr: &SeedAddr) -> bool {
     identify(addr) == Some(ServerKind::Node)
 }
 
 /// Returns whether any server accepts connections at the address.
-#[doc(hidden)]
 #[must_use]
 pub fn is_listening(addr: &SeedAddr) -> bool {
     connect(addr).is_some()
@@ -141,7 +135,6 @@ pub fn is_listening(addr: &SeedAddr) -> bool {
 /// Finds the server that runs on this machine in place of the expected one. If `addr` is the default address of a node
 /// and nothing listens there, returns the default address of a cell's server, provided that such a server answers. The
 /// same holds the other way round.
-#[doc(hidden)]
 #[must_use]
 pub fn other_default(addr: &SeedAddr) -> Option<SeedAddr> {
     // The exact text is required, because a real Consul on port 8500 must not pass for a cell.

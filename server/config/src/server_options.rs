@@ -9,7 +9,7 @@ use crate::exposure::{Insecure, InsecureParser};
 use crate::{millis, switch};
 
 /// Settings of any server. A field is a flag, a variable and a key of the file at once; nodes and cells find it in their
-/// `ExtraSettings`.
+/// `NodeSetup` or `CellSetup`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
 #[non_exhaustive]
 pub struct ServerOptions {

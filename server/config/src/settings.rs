@@ -5,22 +5,15 @@ mod ineffective;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use rumormill::{
-    Config, ConfigError, ExtraConfig, Instant, MetaError, Node, Params, Stagger, Zone,
-};
+use rumormill::{Config, ConfigError, Instant, MetaError, Node, Params, Stagger, Zone};
 
+use crate::server_options::ServerOptions;
 use crate::tag::Tag;
 use crate::wire::WireSettings;
 use crate::{Mode, NodeOptions, Overrides, Phase, Preset};
 
 pub use crate::core_mode;
 pub use ineffective::{IneffectiveSetting, NEIGHBOR, Setting, Source, WARM, check, default_mode};
-
-// Names in released versions.
-#[doc(hidden)]
-pub use self::{
-    IneffectiveSetting as Unheeded, default_compression as compresses, preset_config as base,
-};
 
 /// All settings that determine how a node gossips.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,6 +32,8 @@ pub struct Settings {
     pub own: NodeOptions,
     /// Label, encryption and compression of messages.
     pub wire: WireSettings,
+    /// Whether light broadcasts follow the shortest paths between sites; see [`Config::follow_paths`].
+    pub follow_paths: bool,
 }
 
 impl Settings {
@@ -50,7 +45,7 @@ impl Settings {
             ..WireSettings::default()
         };
         let (neighbors, tags, own) = (Vec::new(), Vec::new(), NodeOptions::default());
-        Self { preset, mode, overrides, neighbors, tags, own, wire }
+        Self { preset, mode, overrides, neighbors, tags, own, wire, follow_paths: false }
     }
 
     /// Builds the validated parameters of the node.
@@ -59,33 +54,17 @@ impl Settings {
     ///
     /// [`ConfigError`] if the values contradict each other.
     pub fn params(&self) -> Result<Params, ConfigError> {
-        self.params_with(self.config())
+        Params::try_from(self.config())
     }
 
-    /// Validates a variation of [`config`](Self::config), and adds the settings that a [`Config`] cannot hold.
-    ///
-    /// # Errors
-    ///
-    /// [`ConfigError`] if the values contradict each other.
-    pub fn params_with(&self, config: Config) -> Result<Params, ConfigError> {
-        let mut extra = ExtraConfig::default();
-        extra.classic_immediate = self.overrides.immediate == Some(true);
-        Params::try_from(config)?.with(extra)
-    }
-
-    /// Like [`params_with`](Self::params_with), for a node or a cell's server, which do not fetch replays.
+    /// Builds the configuration of a node or a cell's server, which do not fetch replays.
     ///
     /// A new node gets keys, services and subscriber counts directly from the other nodes, and must not pass messages
     /// from before its start to its subscribers.
-    ///
-    /// # Errors
-    ///
-    /// [`ConfigError`], which names the invalid setting.
-    pub fn server_params(&self, config: Config) -> Result<Params, ConfigError> {
-        let params = self.params_with(config)?;
-        let mut extra = params.extra().clone();
-        extra.fetch_replays = false;
-        params.with(extra)
+    #[must_use]
+    pub fn server_config(&self, options: &ServerOptions) -> Config {
+        let config = options.tune(self.guest_config(options.forwards_foreign()));
+        Config { fetch_replays: false, ..config }
     }
 
     /// Sets the node's tags, which are then announced to other members.
@@ -107,6 +86,8 @@ impl Settings {
         config.rumor_mode = core_mode(self.mode);
         config.neighbors.clone_from(&self.neighbors);
         config.zone = self.own.zone.as_deref().map(Zone::named);
+        config.classic_immediate = self.overrides.immediate == Some(true);
+        config.follow_paths = self.follow_paths;
         if self.finds_links() {
             spread_membership_reliably(self.preset, &mut config);
         }
@@ -131,18 +112,6 @@ impl Settings {
         let spread_bare = core_mode(self.mode).has_channels().then_some(forwards_foreign);
         Config { spread_bare, ..self.config() }
     }
-}
-
-/// Sets whether a member with these parameters follows paths. [`Settings`] cannot hold this setting, because released
-/// programs construct it with a struct literal.
-///
-/// # Errors
-///
-/// [`ConfigError`] if the member is to follow paths, but does not use relays.
-pub fn with_follow_paths(params: Params, follows_paths: bool) -> Result<Params, ConfigError> {
-    let mut extra = params.extra().clone();
-    extra.follow_paths = follows_paths;
-    params.with(extra)
 }
 
 /// Default for compression. The original's programs compress, and so do the modes and the preset that
@@ -361,7 +330,7 @@ mod tests {
         for (immediate, expected) in [(None, false), (Some(false), false), (Some(true), true)] {
             let overrides = Overrides { immediate, ..Overrides::default() };
             let params = Settings::new(Preset::Lan, Mode::Classic, overrides).params().unwrap();
-            assert_eq!(params.extra().classic_immediate, expected, "{immediate:?}");
+            assert_eq!(params.classic_immediate, expected, "{immediate:?}");
         }
     }
 

@@ -59,7 +59,6 @@ fn recipient() -> MutexGuard<'static, Recipient> {
 /// # Errors
 ///
 /// If a signal handler or a thread cannot be created.
-#[doc(hidden)]
 pub fn defer_until_handled() -> io::Result<()> {
     let server = Recipient::StartingServer { must_end: false, must_reload: false };
     cover_startup(server, Some(Arc::new(forward_reload)))
@@ -70,13 +69,11 @@ pub fn defer_until_handled() -> io::Result<()> {
 /// # Errors
 ///
 /// If a signal handler or a thread cannot be created.
-#[doc(hidden)]
 pub fn exit_until_handled() -> io::Result<()> {
     cover_startup(Recipient::StartingCommand, None)
 }
 
 /// Changes from [`defer_until_handled`] to [`exit_until_handled`], for a process that turns out not to be a server.
-#[doc(hidden)]
 pub fn stop_deferring() {
     let mut recipient = recipient();
     match *recipient {

@@ -7,10 +7,6 @@ use comfy_table::{
 };
 use terminal_size::{Height, Width, terminal_size_of};
 
-// Names in released versions.
-#[doc(hidden)]
-pub use self::Alignment as Side;
-
 /// Style of all tables: no frame, a line below the header, blanks between columns.
 pub const STYLE: TableStyle =
     TableStyle::new().header_separator(LineStyle::none().fill('─').junction('─'));

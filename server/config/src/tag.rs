@@ -7,10 +7,6 @@ use std::collections::BTreeMap;
 use rumormill::Member;
 use thiserror::Error;
 
-// Names in released versions.
-#[doc(hidden)]
-pub use self::{format_tags as in_one, has_tags as has_all};
-
 /// Tag of a member, written `role=web`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tag {

@@ -23,10 +23,6 @@ pub use rumormill_basics::escape::{escape, needs_escape};
 
 use crate::program;
 
-// Names in released versions.
-#[doc(hidden)]
-pub use self::{needs_escape as steers, notify_if_slow as tell_if_slow};
-
 /// Escapes JSON for a terminal without changing its meaning: special characters that JSON permits become
 /// `\u202e`.
 #[must_use]

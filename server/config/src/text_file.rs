@@ -9,10 +9,6 @@ use rumormill_basics::owner::name_owner;
 use thiserror::Error;
 use zeroize::Zeroizing;
 
-// Names in released versions.
-#[doc(hidden)]
-pub use self::{TextError as BadText, Utf8Reader as Plain, expand_home as at_home};
-
 /// Reason why a file cannot be read as text. The message names the fix; the caller adds the file's name.
 #[derive(Debug, Error)]
 pub enum TextError {

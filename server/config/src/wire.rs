@@ -8,10 +8,6 @@ use thiserror::Error;
 use crate::keys::{KeyFile, KeyFileError};
 use crate::{option_group, switch};
 
-// Names in released versions.
-#[doc(hidden)]
-pub use self::WireOptions as WireWishes;
-
 option_group! {
     /// Settings for label, encryption and compression, from a command line or from a file for all of its
     /// nodes.

@@ -32,17 +32,16 @@ use std::thread::{self, Thread};
 use tokio::runtime::{Builder, Handle};
 use tokio::task::unconstrained;
 
-pub use self::{BlockingClient as Client, BlockingSession as Session};
 pub use crate::session::Mode;
 use crate::{ClientError, Datacenter, Standing, Tree};
 
 /// Blocking client of a cell's servers. Clones are cheap and share connections.
 #[derive(Clone, Debug)]
-pub struct BlockingClient(pub(crate) crate::Client);
+pub struct Client(pub(crate) crate::Client);
 
 /// Session at a cell. Dropping the session closes it and releases its locks.
 #[derive(Debug)]
-pub struct BlockingSession(crate::Session);
+pub struct Session(crate::Session);
 
 /// Returns the runtime of the background thread, which renews sessions and releases locks.
 fn runtime() -> Result<Handle, ClientError> {
@@ -89,7 +88,7 @@ pub(crate) fn wait<T>(
     }
 }
 
-impl BlockingClient {
+impl Client {
     /// Creates a client of these servers, each given as HOST:PORT or `https://HOST:PORT` of its HTTP port. One
     /// reachable server is enough.
     ///
@@ -161,8 +160,8 @@ impl BlockingClient {
     /// # Errors
     ///
     /// [`ClientError`]
-    pub fn open_session(&self, name: &str, ttl: Duration) -> Result<BlockingSession, ClientError> {
-        wait(self.0.open_session(name, ttl)).map(BlockingSession)
+    pub fn open_session(&self, name: &str, ttl: Duration) -> Result<Session, ClientError> {
+        wait(self.0.open_session(name, ttl)).map(Session)
     }
 
     /// Destroys a session of another program that has finished. Its locks are released at once.
@@ -273,7 +272,7 @@ impl BlockingClient {
     }
 }
 
-impl BlockingSession {
+impl Session {
     /// Session id, as in Consul's API.
     #[must_use]
     pub fn id(&self) -> &str {
@@ -329,7 +328,7 @@ impl BlockingSession {
     }
 }
 
-impl Drop for BlockingSession {
+impl Drop for Session {
     fn drop(&mut self) {
         self.close();
     }

@@ -9,7 +9,7 @@ use hyper::body::{Buf as _, Bytes, Incoming};
 use tokio::time::timeout;
 
 use crate::ClientError;
-use crate::blocking::{BlockingClient, wait};
+use crate::blocking::{Client, wait};
 use crate::client::REQUEST_TIMEOUT;
 use crate::http::Streamed;
 
@@ -24,13 +24,12 @@ pub struct Download {
     unread: Bytes,
 }
 
-impl BlockingClient {
+impl Client {
     /// Like [`get_path`](Self::get_path), but returns as soon as the response begins.
     ///
     /// # Errors
     ///
     /// [`ClientError`]
-    #[doc(hidden)]
     pub fn download(&self, path: &str) -> Result<Download, ClientError> {
         let mut request = self.0.request("GET", path, "")?;
         request.extensions_mut().insert(Streamed);

@@ -111,13 +111,11 @@ impl Tls {
     }
 
     /// Completes a handshake with `host`. [`explain_failure`] explains the errors.
-    #[doc(hidden)]
     pub async fn connect(&self, host: &str, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
         TlsConnector::from(self.config()?).connect(self.expected_name(host)?, stream).await
     }
 
     /// Like [`connect`](Self::connect), for a blocking stream.
-    #[doc(hidden)]
     pub fn connect_blocking<S: Read + Write>(
         &self,
         host: &str,

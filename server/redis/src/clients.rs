@@ -318,60 +318,6 @@ fn client_type(kind: &Bytes) -> Result<Option<bool>, Fault> {
     }
 }
 
-// Former interface, for programs that were written for earlier versions. `Clients` replaces it.
-
-#[doc(hidden)]
-#[derive(Debug)]
-pub struct Client<'a> {
-    pub id: u64,
-    pub addr: SocketAddr,
-    pub local: SocketAddr,
-    pub names: &'a Names,
-    pub seconds: u64,
-    pub subscriptions: usize,
-}
-
-impl Client<'_> {
-    #[must_use]
-    pub fn line(&self) -> String {
-        let Self { id, addr, local, names, seconds, subscriptions } = self;
-        let text = String::from_utf8_lossy;
-        format!(
-            "id={id} addr={addr} laddr={local} name={} age={seconds} flags={} sub={subscriptions} lib-name={} lib-ver={}\n",
-            text(&names.name),
-            if *subscriptions > 0 { 'P' } else { 'N' },
-            text(&names.library),
-            text(&names.library_version),
-        )
-    }
-}
-
-#[doc(hidden)]
-#[derive(Debug, Default)]
-pub struct Wanted(ClientFilter);
-
-impl Wanted {
-    pub fn in_list(words: &[Bytes]) -> Result<Self, Fault> {
-        ClientFilter::for_list(words).map(Self)
-    }
-
-    pub fn to_kill(words: &[Bytes]) -> Result<Self, Fault> {
-        ClientFilter::for_kill(words).map(Self)
-    }
-
-    #[must_use]
-    pub fn at(addr: &[u8]) -> Self {
-        Self(ClientFilter::by_addr(addr))
-    }
-
-    #[must_use]
-    pub fn means(&self, client: &Client<'_>, asker: u64) -> bool {
-        let Client { id, addr, local, subscriptions, .. } = *client;
-        let info = ClientInfo { id, addr, local, since_ms: 0, names: Names::default() };
-        !(self.0.skips_asker && id == asker) && self.0.matches(&info, subscriptions)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

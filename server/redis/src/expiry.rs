@@ -76,10 +76,6 @@ pub struct SetOptions<'a> {
     pub only_if_there: Option<bool>,
 }
 
-/// Former name of [`SetOptions`].
-#[deprecated = "renamed to `SetOptions`"]
-pub type Options<'a> = SetOptions<'a>;
-
 impl<'a> SetOptions<'a> {
     /// Parses the options of `SET` or, if `sets` is false, of `GETEX`.
     ///

@@ -117,9 +117,6 @@ pub enum SumError {
     Infinite,
 }
 
-#[doc(hidden)]
-pub use self::SumError as NoSum;
-
 /// Adds two numbers like `INCRBYFLOAT`, with the 64 binary digits of x86's `long double`. Returns the sum with up to 17
 /// digits behind the point.
 ///

@@ -149,20 +149,3 @@ pub(crate) fn require_authenticated(is_authenticated: bool) -> Result<(), Fault>
     }
     Ok(())
 }
-
-#[doc(hidden)]
-#[deprecated = "a `Session` answers `HELLO`"]
-pub fn welcome(is_known: bool, protocol: Protocol, id: i64) -> Result<Reply, Fault> {
-    require_authenticated(is_known).map(|()| hello_reply("master", protocol, id.cast_unsigned()))
-}
-
-#[doc(hidden)]
-#[deprecated = "a `Session` answers `HELLO`"]
-pub fn welcome_as(
-    role: &'static str,
-    is_known: bool,
-    protocol: Protocol,
-    id: i64,
-) -> Result<Reply, Fault> {
-    require_authenticated(is_known).map(|()| hello_reply(role, protocol, id.cast_unsigned()))
-}

@@ -33,10 +33,6 @@ pub mod transaction;
 pub mod typed;
 pub mod words;
 
-/// Former name of [`expiry`].
-#[doc(hidden)]
-pub use expiry as ends;
-
 /// Whether `RUMORMILL_WHOLE=1` asks the tests to run all their cases.
 #[cfg(test)]
 fn is_whole() -> bool {

@@ -29,6 +29,8 @@ pub enum Reply {
     Number(i64),
     /// Floating-point number.
     Float(f64),
+    /// Floating-point number that the command has already formatted, such as a coordinate.
+    Decimal(String),
     /// Bulk string.
     Bytes(Bytes),
     /// Verbatim string (RESP3), as for `INFO`.
@@ -54,10 +56,6 @@ pub enum Reply {
     /// Error.
     Fault(Fault),
 }
-
-/// First character of a [`Reply::Page`] that holds the digits of a number. A variant of its own would break programs
-/// that match on replies.
-pub(crate) const DECIMAL: char = '\0';
 
 /// Reply of a command that has succeeded and returns nothing.
 pub const OK: Reply = Reply::Word("OK");
@@ -120,11 +118,6 @@ impl Reply {
         Self::Bytes(Bytes::from_static(word.as_bytes()))
     }
 
-    /// Double, already formatted by the command.
-    pub(crate) fn decimal(digits: &str) -> Self {
-        Self::Page(format!("{DECIMAL}{digits}"))
-    }
-
     /// Integer reply for a count or length.
     #[must_use]
     pub fn count(count: usize) -> Self {
@@ -150,7 +143,7 @@ impl Reply {
         FRAME
             + match self {
                 Self::Bytes(bytes) => bytes.len(),
-                Self::Page(text) => text.len(),
+                Self::Page(text) | Self::Decimal(text) => text.len(),
                 Self::List(items) | Self::Set(items) | Self::Push(items) | Self::Several(items) => {
                     items.iter().map(Self::wire_len).sum()
                 }
@@ -188,7 +181,7 @@ impl Reply {
             Self::Truth(false) => Self::Nothing.encode(protocol, out),
             Self::Number(number) => put_header(out, b':', *number),
             Self::Float(number) => put_double(out, &float::show(*number), protocol),
-            Self::Page(text) if text.starts_with(DECIMAL) => put_double(out, &text[1..], protocol),
+            Self::Decimal(digits) => put_double(out, digits, protocol),
             Self::Bytes(bytes) => put_bulk(out, bytes),
             Self::Page(text) => {
                 let (kind, head) = if is_resp3 { (b'=', "txt:") } else { (b'$', "") };

@@ -124,7 +124,7 @@ impl Sequencer {
             Err(_) => (head.id.clone(), head.channel, head.payload.clone()),
         };
         cx.stats.rumors_received += 1;
-        cx.emit(EventKind::Rumor { id, channel, hop: Some(head.hop), from: *from, payload });
+        cx.emit(EventKind::Rumor { id, channel, hop: Some(head.hop), via: *from, payload });
         self.ready -= 1;
         self.delivered_bytes = head.payload.len() - entries.len();
         if entries.is_empty() {

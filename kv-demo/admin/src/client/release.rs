@@ -102,7 +102,8 @@ mod tests {
             (build_info(OWN_VERSION), "is not a route"),
         ] {
             let client = serve_only_metrics(metrics);
-            let doctor = crate::doctor::run(&client, &mut Vec::new());
+            let doctor =
+                crate::doctor::run(&client, crate::members::MembersFormat::Table, &mut Vec::new());
             for error in [client.members().err(), client.keys().err(), doctor.err()] {
                 let text = error.unwrap().to_string();
                 assert!(text.contains(expected), "{text}");

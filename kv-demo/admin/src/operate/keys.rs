@@ -87,42 +87,12 @@ fn read_own_files(client: &NodeClient) -> Vec<Keyring> {
 /// # Errors
 ///
 /// [`OperateError`].
-pub fn list_keys(addr: &SeedAddr, out: &mut impl Write) -> Result<(), OperateError> {
-    list_keys_as(addr, MembersFormat::Table, out)
-}
-
-/// Like [`list_keys`], with a choice of the output format.
-#[doc(hidden)]
-pub fn list_keys_as(
+pub fn list_keys(
     addr: &SeedAddr,
     format: MembersFormat,
     out: &mut impl Write,
 ) -> Result<(), OperateError> {
     Ok(print_keys("", &NodeClient::new(addr.clone()).keys()?, format, out)?)
-}
-
-/// Installs the keys from a file, or from standard input for `-`.
-///
-/// # Errors
-///
-/// [`OperateError`]; keys before the failing one stay installed.
-pub fn install_keys(
-    addr: &SeedAddr,
-    file: &Path,
-    out: &mut impl Write,
-) -> Result<(), OperateError> {
-    install_keys_as(addr, file, MembersFormat::Table, out)
-}
-
-/// Like [`install_keys`], with a choice of the output format.
-#[doc(hidden)]
-pub fn install_keys_as(
-    addr: &SeedAddr,
-    file: &Path,
-    format: MembersFormat,
-    out: &mut impl Write,
-) -> Result<(), OperateError> {
-    KeyClient::new(addr, None, format)?.install(file, out)
 }
 
 fn read_input() -> Result<Keyring, KeyFileError> {
@@ -134,63 +104,6 @@ fn read_input() -> Result<Keyring, KeyFileError> {
     let text = text.map_err(|reason| KeyFileError::NoText { path: path(), reason })?;
     let wrong = |(line, reason)| KeyFileError::Text { path: path(), line, reason };
     keys::parse(&Zeroizing::new(text)).map_err(wrong)
-}
-
-/// Makes another installed key the primary key.
-///
-/// # Errors
-///
-/// [`OperateError`].
-pub fn use_key(
-    addr: &SeedAddr,
-    fingerprint: &str,
-    out: &mut impl Write,
-) -> Result<(), OperateError> {
-    change_key(addr, KeyStep::Use, fingerprint, false, MembersFormat::Table, out)
-}
-
-/// Removes a key from the node's keyring.
-///
-/// # Errors
-///
-/// [`OperateError`].
-pub fn remove_key(
-    addr: &SeedAddr,
-    fingerprint: &str,
-    out: &mut impl Write,
-) -> Result<(), OperateError> {
-    change_key(addr, KeyStep::Remove, fingerprint, false, MembersFormat::Table, out)
-}
-
-/// A step of a key rotation that can cut off other members.
-#[doc(hidden)]
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KeyStep {
-    /// Makes a key the primary key.
-    Use,
-    /// Removes a key.
-    Remove,
-}
-
-/// Takes a step of a key rotation. If `is_forced`, members that cannot follow do not prevent the step.
-///
-/// # Errors
-///
-/// [`OperateError`].
-#[doc(hidden)]
-pub fn change_key(
-    addr: &SeedAddr,
-    step: KeyStep,
-    fingerprint: &str,
-    is_forced: bool,
-    format: MembersFormat,
-    out: &mut impl Write,
-) -> Result<(), OperateError> {
-    let change = match step {
-        KeyStep::Use => KeyChange::Use(fingerprint.to_owned()),
-        KeyStep::Remove => KeyChange::Remove(fingerprint.to_owned()),
-    };
-    KeyClient::new(addr, None, format)?.change(&change, is_forced, out)
 }
 
 /// Prints the keyring. `what` describes the change, if the request has changed a key.

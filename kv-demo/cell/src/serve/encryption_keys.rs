@@ -7,7 +7,7 @@ use kv_config::keys::{
     KeyChange, KeyHolder, KeyManager, KeyStatus, KeyStore, RotationError, parse_install,
 };
 use rumormill::{EventKind, Keyring};
-use rumormill_coord::http::ExtraHttpOptions;
+use rumormill_coord::http::HttpOptions;
 use rumormill_coord::serve::Pool;
 use rumormill_host::http_error::HttpError;
 use rumormill_host::http_server::key_routes::{self, KeyCredential, KeyRequest};
@@ -52,7 +52,7 @@ impl EncryptionKeys {
     }
 
     /// Adds the routes of `kv-demo keys` to the server's HTTP API.
-    pub(super) fn add_routes(&self, options: &mut ExtraHttpOptions) {
+    pub(super) fn add_routes(&self, options: &mut HttpOptions) {
         let manager = Arc::clone(&self.manager);
         let routes = key_routes::routes(move |request, credential| {
             let manager = Arc::clone(&manager);

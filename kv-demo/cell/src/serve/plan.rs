@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use kv_config::Preset;
 use kv_config::member_role::ROTATES_KEYS;
-use kv_config::settings::{Settings, with_follow_paths};
+use kv_config::settings::Settings;
 use rumormill::NodeName;
 use rumormill_coord::http::AccessToken;
 use rumormill_coord::redis::{Password, ServerConfig};
@@ -15,7 +15,7 @@ use rumormill_coord::serve::{HTTP, REDIS, ServeError, check_tags};
 use rumormill_host::tls::TlsFiles;
 use rumormill_tokio::NodeOptions;
 
-use super::{CellError, CellSetup, ExtraSettings, WanSetup};
+use super::{CellError, CellSetup, WanSetup};
 
 /// The validated settings of a server, with its secrets and certificates loaded.
 pub struct Plan {
@@ -33,25 +33,20 @@ impl std::fmt::Debug for Plan {
 }
 
 impl Plan {
-    pub(super) fn new(setup: &CellSetup, extra: &ExtraSettings) -> Result<Self, CellError> {
+    pub(super) fn new(setup: &CellSetup) -> Result<Self, CellError> {
         let token = setup.http_token.text()?.map(|text| AccessToken::new(&text)).transpose()?;
         let password = setup.resp_password.text().map_err(CellError::Password)?;
         let password = password.map(|text| Password::new(text.as_bytes()));
         let redis_tls = setup.resp_tls.clone().map(TlsFiles::read).transpose()?;
-        let config = setup.settings.guest_config(extra.server.forwards_foreign());
-        let params = setup.settings.server_params(extra.server.tune(config))?;
-        let node = NodeOptions {
-            name: setup.name.as_deref().map(NodeName::new).transpose()?,
-            bind: setup.bind,
-            advertise: setup.advertise,
-            params: with_follow_paths(params, extra.server.follow_paths)?,
-            incarnation: None,
-            // The program has judged its settings already, and its refusals name flags instead of methods.
-            insecure: true,
-        };
+        let params = rumormill::Params::try_from(setup.settings.server_config(&setup.server))?;
+        let name = setup.name.as_deref().map(NodeName::new).transpose()?;
+        let mut node = NodeOptions::new(name, setup.bind, params);
+        node.advertise = setup.advertise;
+        // The program has judged its settings already, and its refusals name flags instead of methods.
+        node.insecure = true;
         let wan_node = setup.wan.as_ref().map(|wan| wan_node(setup, wan)).transpose()?;
-        let plain_http = extra.http_tls.is_none().then_some(setup.http);
-        check_tags(tags(setup, extra, setup.http, setup.resp), plain_http, setup.memory)
+        let plain_http = setup.http_tls.is_none().then_some(setup.http);
+        check_tags(tags(setup, setup.http, setup.resp), plain_http, setup.memory)
             .map_err(ServeError::from)?;
         Ok(Self { token, password, redis_tls, node, wan_node })
     }
@@ -61,36 +56,33 @@ impl Plan {
 ///
 /// The pool carries no broadcasts, so `--follow-paths` does not apply to it.
 fn wan_node(setup: &CellSetup, wan: &WanSetup) -> Result<NodeOptions, CellError> {
-    let mut settings = Settings { preset: Preset::Wan, ..setup.settings.clone() };
+    let mut settings =
+        Settings { preset: Preset::Wan, follow_paths: false, ..setup.settings.clone() };
     // The label differs, so that a seed of a single datacentre given by mistake does not merge the clusters.
     settings.wire.label.extend(b"/wan");
     (settings.wire.label_incoming, settings.wire.label_outgoing) = (true, true);
     let name =
         setup.name.as_ref().map(|name| NodeName::new(format!("{name}.{}", setup.datacenter)));
-    Ok(NodeOptions {
-        name: name.transpose().map_err(ServeError::WanName)?,
-        bind: wan.bind,
-        advertise: wan.advertise,
-        params: settings.params()?,
-        incarnation: None,
-        // The program has judged the pool's ports together with the others.
-        insecure: true,
-    })
+    let name = name.transpose().map_err(ServeError::WanName)?;
+    let mut node = NodeOptions::new(name, wan.bind, settings.params()?);
+    node.advertise = wan.advertise;
+    // The program has judged the pool's ports together with the others.
+    node.insecure = true;
+    Ok(node)
 }
 
 /// Returns the operator's tags and those that the program adds, for a server whose clients' ports have these addresses.
 pub(super) fn tags(
     setup: &CellSetup,
-    extra: &ExtraSettings,
     http: SocketAddr,
     redis: Option<SocketAddr>,
 ) -> Vec<(String, String)> {
     let own = [
         redis.map(|addr| (REDIS, addr.to_string())),
-        extra.key_file.as_ref().map(|_| (ROTATES_KEYS, "1".to_owned())),
+        setup.key_file.as_ref().map(|_| (ROTATES_KEYS, "1".to_owned())),
         // With TLS, the tag is a URL. Nodes and clients of earlier versions cannot parse it and skip this server, so they
         // send it no token in clear.
-        extra.http_tls.as_ref().map(|_| (HTTP, format!("https://{http}"))),
+        setup.http_tls.as_ref().map(|_| (HTTP, format!("https://{http}"))),
     ];
     let own = own.into_iter().flatten().map(|(name, value)| (name.to_owned(), value));
     setup.settings.tags.iter().map(|tag| (tag.key.clone(), tag.value.clone())).chain(own).collect()

@@ -3,26 +3,24 @@
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 
-use rumormill_coord::redis::{self, Password, RedisPort, RedisPortError, ServerConfig};
+use rumormill_coord::redis::{
+    self, Password, RedisOptions, RedisPort, RedisPortError, ServerConfig,
+};
 use rumormill_coord::serve::Server;
-use rumormill_host::access::Access;
 
-use super::{CellError, ExtraSettings};
+use super::{CellError, CellSetup};
 
 /// A bound port that does not accept clients yet.
 pub(super) struct BoundRedisPort {
     listener: TcpListener,
     addr: SocketAddr,
-    sentinel: Option<TcpListener>,
-    password: Option<Password>,
-    tls: Option<Arc<ServerConfig>>,
-    access: Access,
+    options: RedisOptions,
 }
 
 impl BoundRedisPort {
     pub(super) fn new(
         addr: SocketAddr,
-        extra: &ExtraSettings,
+        setup: &CellSetup,
         password: Option<Password>,
         tls: Option<Arc<ServerConfig>>,
     ) -> Result<Self, CellError> {
@@ -33,14 +31,15 @@ impl BoundRedisPort {
         };
         let (listener, addr) =
             bind(addr).map_err(|source: RedisPortError| CellError::Redis { addr, source })?;
-        let sentinel = extra.resp_sentinel.map(|addr| {
+        let sentinel = setup.resp_sentinel.map(|addr| {
             bind(addr).map_err(|source| CellError::System {
                 what: "open the port of --resp-sentinel",
                 source: std::io::Error::other(format!("{addr}: {source}")),
             })
         });
         let sentinel = sentinel.transpose()?.map(|(listener, _)| listener);
-        Ok(Self { listener, addr, sentinel, password, tls, access: extra.access.clone() })
+        let options = RedisOptions { password, tls, sentinel, access: setup.access.clone() };
+        Ok(Self { listener, addr, options })
     }
 
     pub(super) const fn addr(&self) -> SocketAddr {
@@ -49,14 +48,7 @@ impl BoundRedisPort {
 
     pub(super) fn open(self, server: &Server) -> Result<RedisPort, CellError> {
         let addr = self.addr;
-        let port = redis::serve_with_access(
-            self.listener,
-            self.sentinel,
-            server,
-            self.password,
-            self.tls,
-            self.access,
-        );
+        let port = redis::serve(self.listener, server, self.options);
         port.map_err(|source| CellError::Redis { addr, source })
     }
 }

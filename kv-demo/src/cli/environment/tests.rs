@@ -45,10 +45,10 @@ impl Folder {
 fn outcome(words: &[&str], variables: &[(&str, &str)]) -> Result<String, String> {
     match read_words(words, variables)? {
         Subcommand::Node(args) => {
-            let storage = (args.storage(), args.extra_settings(), args.access(), args.tls());
+            let unopened = (args.access(), args.tls());
             #[cfg(feature = "lab")]
-            let storage = (storage, args.trace.clone());
-            Ok(format!("{:?} {storage:?}", args.setup().map_err(|error| error.to_string())?))
+            let unopened = (unopened, args.trace.clone());
+            Ok(format!("{:?} {unopened:?}", args.setup().map_err(|error| error.to_string())?))
         }
         Subcommand::Cell(args) => {
             let setup = args.setup().map_err(|error| error.to_string())?;
@@ -157,7 +157,7 @@ fn a_flag_wins_over_a_variable_and_that_over_the_node_and_the_defaults() {
         let variables = [variables, &[("KV_DEMO_CONFIG", &path)]].concat();
         let command = read_words(&[&["kv-demo", "node"], flags].concat(), &variables).unwrap();
         let Subcommand::Node(args) = command else { panic!("a node") };
-        (args.storage(), args.setup().unwrap())
+        (args.unchecked_setup(), args.setup().unwrap())
     };
     let (storage, a) = node(&["--name=a"], &[]);
     assert_eq!(storage.data_dir, Some(folder.0.path().join("all")));
@@ -197,7 +197,7 @@ fn shared_keys_that_are_meant_for_the_servers_do_not_stop_a_node() {
     else {
         panic!("a server")
     };
-    let (cell, _) = cell.setup().unwrap().unwrap();
+    let cell = cell.setup().unwrap().unwrap();
     assert_eq!((cell.expect, cell.memory.max), (3, 2 << 20));
     assert_eq!(cell.settings.overrides.packet_size_max, Some(1_200));
     // In a table for nodes only, the same key is a mistake.
@@ -360,10 +360,10 @@ fn the_servers_of_a_cell_are_listed_in_flags_a_variable_or_a_file() {
         read_words(&["kv-demo", "node", "--config", &path], &[]),
     ] {
         let Subcommand::Node(args) = command.unwrap() else { panic!("a node") };
-        let extra = args.extra_settings();
-        assert_eq!(args.storage().offer.cell, "a:1".parse().ok());
-        assert_eq!(extra.more_cell_servers, ["b:2", "c:3"].map(|addr| addr.parse().unwrap()));
-        assert!(extra.cell_requires_tls);
+        let setup = args.unchecked_setup();
+        assert_eq!(setup.offer.cell, "a:1".parse().ok());
+        assert_eq!(setup.more_cell_servers, ["b:2", "c:3"].map(|addr| addr.parse().unwrap()));
+        assert!(setup.cell_requires_tls);
     }
     assert!(read_words(&["kv-demo", "node", "--cell", ""], &[]).is_err());
 }

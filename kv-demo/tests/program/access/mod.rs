@@ -12,7 +12,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 
-use kv_demo::secret::Password;
+use kv_config::secret::Password;
 use serde_json::Value;
 
 use crate::common::{Dir, TIMEOUT, wait_for};

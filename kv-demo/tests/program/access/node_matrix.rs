@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use kv_demo::node::http_routes;
+use kv_node::node::http_routes;
 
 use super::{AccessFiles, request};
 use crate::common::{Dir, Node, wait_for};

@@ -27,9 +27,6 @@ use super::key::GossipKey;
 use crate::control::{NodeCommand, NodeReport};
 use crate::topology::DIM_MAX;
 
-// Names of earlier versions.
-pub use self::{AgentMessage as News, CoordinatorMessage as Wish};
-
 /// Version of the protocol, increased with every incompatible change.
 pub const PROTOCOL: u32 = 5;
 

@@ -30,6 +30,6 @@ pub struct ChildArgs {
 impl ChildArgs {
     pub(super) fn run(&self) -> Outcome {
         let key = self.read_key.then(GossipKey::read_from_stdin).transpose()?;
-        crate::child::run_with(&self.job, self.bind, &self.dir, self.follow_paths, key.as_ref())
+        crate::child::run(&self.job, self.bind, &self.dir, self.follow_paths, key.as_ref())
     }
 }

@@ -9,7 +9,7 @@ use rumormill_group::election::Algorithm;
 
 use super::study::{Progress, StudyOutput};
 use super::values::{OutputFormat, given_or};
-use crate::election::{MEMBERS_MAX, Plan, run};
+use crate::election::{ElectionPlan, MEMBERS_MAX, run};
 
 #[derive(Debug, Args)]
 pub(crate) struct ElectionArgs {
@@ -47,7 +47,7 @@ impl ElectionArgs {
         let algorithms = given_or(&self.algorithm, &Algorithm::ALL);
         let Self { members, expect: is_size_known, runs, seed, .. } = *self;
         let progress = Progress::of(algorithms.len() as u64 * u64::from(runs))?;
-        let plan = Plan { algorithms, members, is_size_known, runs, seed };
+        let plan = ElectionPlan { algorithms, members, is_size_known, runs, seed };
         let outcome = run(&plan, |algorithm| progress.step(algorithm.to_owned()));
         let outcome = progress.end(outcome);
         let forms = StudyOutput {

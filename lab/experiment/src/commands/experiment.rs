@@ -23,8 +23,8 @@ use super::plumtree::PlumtreeArgs;
 use super::report::{PAGE_NAME, Page, finish};
 use super::values::{OutputFormat, RunBudget, dimension, given_or};
 use crate::experiment::{
-    self, Bandwidth, Churn, Conditions, Continue, Delay, ExtraOptionError, ExtraOptions, HostsPlan,
-    Keep, Kill, MESSAGES_MAX, Options, Payload, Place, RATE_MAX, Start, WorldPlan, suite,
+    self, Bandwidth, Churn, Conditions, Continue, Delay, HostsPlan, Keep, Kill, MESSAGES_MAX,
+    OptionError, Options, Payload, Place, RATE_MAX, Start, WorldPlan, suite,
 };
 use crate::metrics::Runtime;
 use crate::topology::{
@@ -239,7 +239,7 @@ pub(crate) enum ExperimentArgsError {
     #[error(transparent)]
     Unheeded(#[from] IneffectiveSetting),
     #[error(transparent)]
-    Extra(#[from] ExtraOptionError),
+    Invalid(#[from] OptionError),
     #[error(transparent)]
     RoundTrips(#[from] RoundTripsError),
     /// The mode needs a list of links, which this topology does not have.
@@ -316,13 +316,16 @@ impl ExperimentArgs {
             Some(ExperimentCommand::Multicast(args)) => return args.run(),
             None => {}
         }
-        let options = self.options()?;
+        let mut options = self.options()?;
         if options.out.join(crate::compare::FILE_NAME).exists() {
             return Err(ExperimentArgsError::Occupied(options.out).into());
         }
         self.overridden_flags(&options).for_each(tell);
         self.warn_of_joins(&options).into_iter().for_each(tell);
-        let results = experiment::run_all_with(&program, &options, &self.extra_options(&options)?)?;
+        options.check()?;
+        let matrix = self.round_trips.as_deref().map(RoundTrips::read).transpose()?;
+        options.round_trips = matrix.map(Arc::new);
+        let results = experiment::run_all(&program, &options)?;
         let page = Page { file: options.out.join(PAGE_NAME), then: self.open.into() };
         finish(&results, self.format, &options.out, &page)
     }
@@ -384,6 +387,10 @@ impl ExperimentArgs {
             go_on,
             out: self.out.clone().unwrap_or_else(out),
             hosts: self.hosts_plan(),
+            payload: self.payload,
+            bandwidth: self.bandwidth,
+            round_trips: None,
+            is_suite,
         })
     }
 
@@ -416,7 +423,7 @@ impl ExperimentArgs {
     }
 
     /// Describes the flags that other flags override. The runs do not record such flags, so the checks of the report
-    /// cannot see them. They are not refused, because earlier releases accepted them.
+    /// cannot see them.
     fn overridden_flags(&self, options: &Options) -> impl Iterator<Item = &'static str> {
         let has_size = !self.dim.is_empty() || !self.nodes.is_empty();
         let graphs = || options.graphs.iter();
@@ -447,17 +454,6 @@ impl ExperimentArgs {
             ),
         ];
         notes.into_iter().filter_map(|(applies, note)| applies.then_some(note))
-    }
-
-    /// Builds the further options, and checks that an experiment with `options` can honour them.
-    fn extra_options(&self, options: &Options) -> Result<ExtraOptions, ExperimentArgsError> {
-        let mut extra = ExtraOptions::default();
-        (extra.payload, extra.bandwidth) = (self.payload, self.bandwidth);
-        extra.is_suite = self.suite.is_some();
-        extra.check(options)?;
-        let matrix = self.round_trips.as_deref().map(RoundTrips::read).transpose()?;
-        extra.round_trips = matrix.map(Arc::new);
-        Ok(extra)
     }
 
     /// Modes to compare. With `--topology auto`, those that need a list of links are left out.

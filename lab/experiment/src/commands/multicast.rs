@@ -8,7 +8,7 @@ use rumormill_sim::Ratio;
 
 use super::study::{Progress, StudyOutput};
 use super::values::OutputFormat;
-use crate::multicast::{MEMBERS_MAX, ORDERS, Plan, run};
+use crate::multicast::{MEMBERS_MAX, MulticastPlan, ORDERS, run};
 
 #[derive(Debug, Args)]
 pub(crate) struct MulticastArgs {
@@ -55,7 +55,8 @@ impl MulticastArgs {
         let members = if self.quick { vec![4, 16] } else { self.members.clone() };
         let groups = members.len() * self.loss.len() * ORDERS;
         let progress = Progress::of(groups as u64)?;
-        let plan = Plan { members, losses: self.loss.clone(), rate: self.rate, seed: self.seed };
+        let plan =
+            MulticastPlan { members, losses: self.loss.clone(), rate: self.rate, seed: self.seed };
         let outcome = run(&plan, |group| progress.step(group.to_owned()));
         let outcome = progress.end(outcome);
         let forms = StudyOutput {

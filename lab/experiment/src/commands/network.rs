@@ -3,7 +3,9 @@
 use clap::Args;
 
 use crate::experiment::Delay;
-use crate::topology::{DEGREE_MAX, Fit, Graph, Parts, Reading, Source, SourceError, tell_apart};
+use crate::topology::{
+    DEGREE_MAX, Fit, Graph, ParsedNetwork, Parts, Source, SourceError, tell_apart,
+};
 
 /// Flags that trim a network read from a file.
 #[derive(Clone, Copy, Debug, Args)]
@@ -60,7 +62,7 @@ impl FileArgs {
 
     /// Reads a network and prints a summary, since many published files can be read in two ways.
     pub(super) fn read(self, path: &std::path::Path, delay: Delay) -> Result<Graph, SourceError> {
-        let reading = Reading::from_file(path, self.fit())?;
+        let reading = ParsedNetwork::from_file(path, self.fit())?;
         eprintln!("{reading}");
         if delay == Delay::File
             && let Some(remark) = reading.remark_on_delays()

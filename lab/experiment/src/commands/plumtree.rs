@@ -7,7 +7,7 @@ use kv_config::table;
 
 use super::study::Progress;
 use super::values::OutputFormat;
-use crate::plumtree::{NODES_MAX, Phase, Plan, run};
+use crate::plumtree::{NODES_MAX, Phase, PlumtreePlan, run};
 
 #[derive(Debug, Args)]
 pub(crate) struct PlumtreeArgs {
@@ -48,7 +48,7 @@ impl PlumtreeArgs {
         let Self { nodes, cycles, runs, seed, .. } = *self;
         let steps = u64::from(cycles) + deaths.len() as u64 * u64::from(runs) * 2;
         let progress = Progress::of(steps)?;
-        let outcome = run(&Plan { seed, nodes, cycles, deaths, runs }, |phase| {
+        let outcome = run(&PlumtreePlan { seed, nodes, cycles, deaths, runs }, |phase| {
             progress.step(match phase {
                 Phase::Cycle(cycle) => format!("broadcast {}", cycle + 1),
                 Phase::Deaths(percent, repair, _) => {

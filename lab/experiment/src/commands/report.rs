@@ -12,7 +12,7 @@ use super::open;
 use super::values::OutputFormat;
 use crate::compare::{Comparison, FILE_NAME};
 use crate::experiment;
-use crate::report::{ExtraResults, Results, original, write_file};
+use crate::report::{Results, original, write_file};
 
 #[derive(Debug, Args)]
 pub struct ReportArgs {
@@ -157,14 +157,13 @@ fn print_original(runs: &[original::MessageFigures], format: OutputFormat) -> Ou
 }
 
 fn print_results(results: &Results, format: OutputFormat, dir: &Path) -> Outcome {
-    let extra = ExtraResults::read(&dir.join("results.json"))?;
     let mut out = io::stdout().lock();
     match format {
-        OutputFormat::Json => writeln!(out, "{}", results.to_json_with(&extra).trim_end())?,
+        OutputFormat::Json => writeln!(out, "{}", results.to_json().trim_end())?,
         OutputFormat::Table => {
-            writeln!(out, "{}", results.to_table_with(&extra, table::width()).trim_end())?;
+            writeln!(out, "{}", results.to_table_within(table::width()).trim_end())?;
             let files =
-                if extra.setup.is_suite { "all figures" } else { "results, plots and traces" };
+                if results.setup.is_suite { "all figures" } else { "results, plots and traces" };
             writeln!(out, "\n{files} are in {}", dir.display())?;
         }
     }

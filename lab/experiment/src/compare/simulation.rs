@@ -7,7 +7,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use kv_config::settings::{Settings, with_follow_paths};
+use kv_config::settings::Settings;
 use rumormill::{Config, Event, EventKind, Instant, Node, Params};
 use rumormill_sim::{Network, ProcessId, Ratio, Silent, Spawn, Tracer, Watch, World};
 
@@ -87,9 +87,9 @@ impl<'a> Simulation<'a> {
         for index in 0..testbed.nodes() {
             let mut settings = Settings::new(PRESET, spec.mode(), spec.overrides(index));
             settings.neighbors = spec.links(index).iter().map(|&end| addrs[end]).collect();
+            settings.follow_paths = spec.follows_paths();
             let params =
-                settings.params_with(Config { seen_for: SEEN_FOR, ..running_config(&settings) })?;
-            let params = with_follow_paths(params, spec.follows_paths())?;
+                Params::try_from(Config { seen_for: SEEN_FOR, ..running_config(&settings) })?;
             spawns.push((Spawn::numbered(index, params), Silent));
         }
         let active_at = vec![Instant::ZERO; addrs.len()];

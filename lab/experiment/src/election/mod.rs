@@ -17,9 +17,6 @@ use crate::plot::{Band, leader_bands};
 use crate::summary::Statistics;
 use world::{CandidateCluster, RunObservation};
 
-// Names of earlier versions.
-pub use self::{AlgorithmResult as Row, ElectionPlan as Plan, ElectionResults as Outcome};
-
 /// Maximum number of members.
 pub const MEMBERS_MAX: usize = 99;
 

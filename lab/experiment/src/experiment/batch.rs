@@ -12,11 +12,11 @@ use kv_config::terminal::tell;
 use super::cluster::ProcessHosts;
 use super::cluster_error::ClusterError;
 use super::error::ExperimentError;
-use super::extra_options::ExtraOptions;
 use super::options::Continue;
+use super::options::Options;
 use super::plans::label;
 use super::processes::Processes;
-use super::run::{self, Keep, RunError, RunPlan, Stage};
+use super::run::{self, RunError, RunPlan, Stage};
 use super::run_driver;
 use super::simulated_nodes::SimulatedNodes;
 use super::udp_check::check_udp;
@@ -31,9 +31,7 @@ const NODES_AT_ONCE_MAX: usize = 8_192;
 /// Settings shared by all runs of an experiment.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Batch<'a> {
-    pub(super) extra: &'a ExtraOptions,
-    pub(super) keep: Keep,
-    pub(super) go_on: Continue,
+    pub(super) options: &'a Options,
     pub(super) floods: &'a [Flood],
     pub(super) bar: &'a ProgressBar,
 }
@@ -64,7 +62,7 @@ impl Batch<'_> {
     ) -> Result<Vec<RunFigures>, ExperimentError> {
         let progress = Progress::default();
         self.work(plans, &progress, &mut |plan, stage| {
-            let payload = self.extra.payload;
+            let payload = self.options.payload;
             let ran = run_driver::run(plan, stage, || Processes::open(&mut *hosts, plan, payload));
             // The hosts were checked when they were opened, but a firewall may have closed since. That would spoil a
             // finished run, and it would be the true cause of a timeout.
@@ -91,7 +89,7 @@ impl Batch<'_> {
         let (progress, clock) = (Progress::default(), rumormill_mio::Clock::start());
         let work = || {
             self.work(plans, &progress, &mut |plan, stage| {
-                run_driver::run(plan, stage, || SimulatedNodes::new(plan, world, self.extra))
+                run_driver::run(plan, stage, || SimulatedNodes::new(plan, world, self.options))
             });
         };
         std::thread::scope(|scope| {
@@ -132,7 +130,7 @@ impl Batch<'_> {
             match self.run_one(plan, &label, execute) {
                 Ok(figures) => {
                     let finished = progress.finished.fetch_add(1, Ordering::SeqCst) + 1;
-                    if !self.extra.is_suite {
+                    if !self.options.is_suite {
                         say(self.bar, &line(&label, &figures, self.floods));
                     } else if let Some(line) = milestone(plans, finished) {
                         say(self.bar, &line);
@@ -158,14 +156,14 @@ impl Batch<'_> {
         label: &str,
         execute: RunExecutor<'_>,
     ) -> Result<Vec<RunFigures>, RunError> {
-        if self.go_on == Continue::Finished
+        if self.options.go_on == Continue::Finished
             && let Some(figures) = run::finished(plan)?
         {
             return Ok(figures);
         }
         let mut progress = |stage| self.bar.set_message(message(label, &plan.file.run, stage));
         execute(plan, &mut progress)?;
-        run::conclude(plan, self.keep, self.extra.is_suite)
+        run::conclude(plan, self.options.keep, self.options.is_suite)
     }
 }
 

@@ -17,8 +17,7 @@ use crate::conditions::Conditions;
 use crate::metrics::{Run, RunFigures};
 use crate::plot::{self, TimeAxis};
 use crate::report::{
-    self, Barrier, ExtraResults, Flood, HostClock, HostedRun, Placement, QuarterCopies, Results,
-    Setup,
+    self, Barrier, Flood, HostClock, HostedRun, Placement, QuarterCopies, Results, Setup,
 };
 use crate::topology::{self, Graph, RoundTrips, SourceError, Topology};
 use crate::world::{Delay, WorldPlan};
@@ -159,18 +158,18 @@ pub(super) fn write_results<'a>(
     let setup = read_setup(out)?;
     let quarter_copies =
         if setup.is_suite { quarter_copies(&run_dirs, &records)? } else { Vec::new() };
-    let extra =
-        ExtraResults { setup, placements: placements(&run_dirs)?, observed, quarter_copies };
     let version = env!("CARGO_PKG_VERSION").to_owned();
     let versions = BTreeMap::from([("kv-demo".to_owned(), version)]);
     let mut results = Results::new(versions, floods, figures);
+    (results.setup, results.observed) = (setup, observed);
+    (results.placements, results.quarter_copies) = (placements(&run_dirs)?, quarter_copies);
     results.header.conditions = common_settings.conditions;
     results.header.overrides = common_settings.overrides;
     results.header.barrier = common_settings.barrier;
     results.header.world = common_settings.world;
     results.header.delay = common_settings.delay;
     results.header.hosts = common_settings.hosts;
-    report::write_file(&out.join("results.json"), &results.to_json_with(&extra))?;
+    report::write_file(&out.join("results.json"), &results.to_json())?;
     report::write_file(&out.join("results.csv"), &results.to_csv())?;
     for drawing in plot::draw(&results, TimeAxis::Auto)? {
         report::write_file(&out.join(drawing.file_name), &drawing.svg)?;
@@ -207,7 +206,7 @@ fn placements(run_dirs: &[&Path]) -> Result<Vec<Placement>, ExperimentError> {
     Ok(Placement::of_runs(hosted))
 }
 
-/// Path of the record of the extra options. An experiment without any has no such file.
+/// Path of the record of the payload, the bandwidth and the round trips. An experiment with the defaults has no such file.
 fn setup_path(out: &Path) -> PathBuf {
     out.join("setup.json")
 }
@@ -217,7 +216,7 @@ fn read_setup(out: &Path) -> Result<Setup, FileError> {
     if path.exists() { run::read_json(&path) } else { Ok(Setup::default()) }
 }
 
-/// Records the extra options. Refuses a folder whose runs had others, because the results would mix them.
+/// Records the setup. Refuses a folder whose runs had another, because the results would mix them.
 pub(super) fn write_setup(out: &Path, setup: &Setup) -> Result<(), FileError> {
     if read_setup(out)? == *setup {
         return Ok(());

@@ -8,7 +8,6 @@ mod cluster;
 mod cluster_error;
 pub mod epidemic;
 mod error;
-mod extra_options;
 pub mod flood;
 mod folder;
 mod hosts;
@@ -31,24 +30,19 @@ use indicatif::ProgressBar;
 pub use crate::conditions::{
     BadChurn, BadKill, Churn, Conditions, Kill, KillError, MESSAGES_MAX, RATE_MAX,
 };
-pub use crate::quantities::{Bandwidth, ExtraOptionError, Payload};
+pub use crate::quantities::{Bandwidth, OptionError, Payload};
 pub use crate::world::{BadDelay, Delay, WorldPlan};
 pub use agent_link::{HostError, HostTrouble};
 pub use agent_pool::AgentPool;
 pub use cluster::{Cluster, ProcessHosts};
 pub use cluster_error::{ClusterError, FileError};
 pub use error::ExperimentError;
-pub use extra_options::ExtraOptions;
 pub use folder::{create, report_again};
 pub(crate) use folder::{read_graph, runs};
 pub use hosts::{HostSpec, HostsError, HostsPlan, LAUNCHER_DEFAULT};
 pub use interrupt::{EXIT_INTERRUPTED, catch_interrupts, is_interrupted};
 pub use options::{Continue, Options, Place};
 pub use run::{Keep, Start};
-
-// Names of earlier versions.
-pub use agent_pool::AgentPool as Crew;
-pub use cluster::ProcessHosts as Site;
 
 use crate::agent::temp_dir;
 use crate::report::{Flood, Results, Setup};
@@ -64,34 +58,20 @@ use run::RunPlan;
 ///
 /// [`ExperimentError`]. Finished runs are kept, and no process remains.
 pub fn run_all(program: &Path, options: &Options) -> Result<Results, ExperimentError> {
-    run_all_with(program, options, &ExtraOptions::default())
-}
-
-/// Runs the experiment with further options, and writes its results. [`ExtraResults`](crate::report::ExtraResults) reads
-/// the part of `results.json` that the returned value lacks.
-///
-/// # Errors
-///
-/// As [`run_all`]. If [`ExtraOptions::check`] fails, [`ExperimentError::File`] has its message.
-pub fn run_all_with(
-    program: &Path,
-    options: &Options,
-    extra: &ExtraOptions,
-) -> Result<Results, ExperimentError> {
-    extra.check(options).map_err(FileError::at(&options.out))?;
-    let options = &match &extra.round_trips {
+    options.check().map_err(FileError::at(&options.out))?;
+    let options = &match &options.round_trips {
         Some(matrix) => with_round_trips(options, matrix)?,
         None => options.clone(),
     };
     let mut plans = plans::of(options)?;
-    if extra.is_suite {
+    if options.is_suite {
         suite::fit_windows(options, &mut plans);
     }
     if options.go_on == Continue::Never && folder::run_dirs(&options.out).is_ok() {
         return Err(ExperimentError::Occupied { out: options.out.clone() });
     }
     let created = CreatedFolders::create(&options.out)?;
-    let results = run_plans(program, options, extra, &plans);
+    let results = run_plans(program, options, &plans);
     if results.is_err() {
         created.remove();
     }
@@ -114,17 +94,15 @@ fn with_round_trips(options: &Options, matrix: &RoundTrips) -> Result<Options, F
 fn run_plans(
     program: &Path,
     options: &Options,
-    extra: &ExtraOptions,
     plans: &[RunPlan],
 ) -> Result<Results, ExperimentError> {
-    let mut setup = Setup::new(extra.payload, extra.bandwidth, extra.round_trips.as_deref());
-    setup.is_suite = extra.is_suite;
+    let mut setup = Setup::new(options.payload, options.bandwidth, options.round_trips.as_deref());
+    setup.is_suite = options.is_suite;
     folder::write_setup(&options.out, &setup)?;
     folder::write_graphs(&options.out, &options.graphs)?;
     let bar = progress_bar(plans.len());
     let figures;
     let floods;
-    let Options { keep, go_on, .. } = *options;
     match options.place {
         Place::Processes | Place::Delayed(_) => {
             let mut process_hosts = open_hosts(program, options, &bar)?;
@@ -132,12 +110,12 @@ fn run_plans(
                 Some(delay) => delays_floods(options, delay),
                 None => calibrate_all(&mut process_hosts, options, &bar)?,
             };
-            let batch = Batch { extra, keep, go_on, floods: &floods, bar: &bar };
+            let batch = Batch { options, floods: &floods, bar: &bar };
             figures = batch.run_in_turn(&mut process_hosts, plans)?;
         }
         Place::World(world) => {
             floods = delays_floods(options, world.delay);
-            let batch = Batch { extra, keep, go_on, floods: &floods, bar: &bar };
+            let batch = Batch { options, floods: &floods, bar: &bar };
             figures = batch.run_side_by_side(world, plans)?;
         }
     }

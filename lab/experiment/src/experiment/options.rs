@@ -3,13 +3,15 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use kv_config::settings::Settings;
 use kv_config::{Mode, Overrides, Preset};
 
 use super::hosts::HostsPlan;
 use super::run::{Keep, Start};
 use crate::conditions::Conditions;
 use crate::metrics::Runtime;
-use crate::topology::Graph;
+use crate::quantities::{Bandwidth, OptionError, Payload};
+use crate::topology::{Graph, RoundTrips};
 use crate::trace::TraceFormat;
 use crate::world::{Delay, WorldPlan};
 
@@ -56,6 +58,31 @@ pub struct Options {
     pub out: PathBuf,
     /// Hosts that share the nodes. `None`: all nodes run on this host.
     pub hosts: Option<HostsPlan>,
+    /// Length of the written value. `None`: the six bytes of the original experiment.
+    pub payload: Option<Payload>,
+    /// Bandwidth at which each node sends, and at which it receives. Virtual time only. `None`: unlimited.
+    pub bandwidth: Option<Bandwidth>,
+    /// Round trips between the nodes. They replace the delay of [`place`](Self::place).
+    pub round_trips: Option<Arc<RoundTrips>>,
+    /// Whether the experiment is the thesis' suite.
+    pub is_suite: bool,
+}
+
+impl Options {
+    /// Checks that the experiment can honour the payload and the bandwidth.
+    ///
+    /// # Errors
+    ///
+    /// [`OptionError`] for a bandwidth with processes, and for a payload that does not fit a datagram.
+    pub fn check(&self) -> Result<(), OptionError> {
+        if self.bandwidth.is_some() && !matches!(self.place, Place::World(_)) {
+            let text = "--bandwidth is for virtual time only: add --runtime sim, or leave it out";
+            return Err(OptionError(text.to_owned()));
+        }
+        let mut settings =
+            self.modes.iter().map(|&mode| Settings::new(self.preset, mode, self.overrides));
+        self.payload.map_or(Ok(()), |payload| settings.try_for_each(|it| payload.check(&it)))
+    }
 }
 
 /// Runtime of the nodes of a run.

@@ -12,8 +12,8 @@ use rumormill_sim::chance::{Chance, Part, named_seed};
 use rumormill_sim::{ProcessId, Spawn, Tracer, World, WorldStats};
 
 use super::cluster_error::{ClusterError, FileError};
-use super::extra_options::ExtraOptions;
 use super::interrupt::is_interrupted;
+use super::options::Options;
 use super::plans::label;
 use super::run::{KEY_AND_VALUE, RunError, RunFile, RunPlan, Start, trace_paths};
 use super::run_driver::{Coverage, Nodes, RunEnd};
@@ -75,7 +75,7 @@ impl<'a> SimulatedNodes<'a> {
     pub(super) fn new(
         plan: &'a RunPlan,
         conditions: WorldPlan,
-        extra: &ExtraOptions,
+        options: &Options,
     ) -> Result<Self, RunError> {
         let run = plan.file.run;
         let settings = settings_of_nodes(plan);
@@ -111,8 +111,8 @@ impl<'a> SimulatedNodes<'a> {
             plan,
             conditions,
             settings,
-            value: Payload::value(extra.payload).into(),
-            pending_bandwidth: extra.bandwidth,
+            value: Payload::value(options.payload).into(),
+            pending_bandwidth: options.bandwidth,
             world,
             rng: Chance::child(seed, Part::Workload),
             receipts: Receipts::default(),
@@ -214,7 +214,7 @@ impl Nodes for SimulatedNodes<'_> {
     }
 
     fn settled(&self) -> usize {
-        count(&self.world, |node| node.updates_waiting() == 0)
+        count(&self.world, |node| node.gauges().updates_waiting() == 0)
     }
 
     fn write(&mut self) -> Result<(), RunError> {

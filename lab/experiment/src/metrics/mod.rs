@@ -49,9 +49,6 @@ pub use infection::Receipt;
 pub use scene::{Outage, Scene};
 pub use window::window_ms;
 
-// Names of earlier versions.
-pub use history::{ControlMessage as Told, NodeOutage as Down, SentDatagram as Sent};
-
 use copies::Load;
 use delivery::{Upkeep, numbers};
 use infection::Infection;

@@ -19,9 +19,6 @@ use crate::plot::{OrderPoint, PlotError, order_curves};
 use crate::summary::Statistics;
 use world::Group;
 
-// Names of earlier versions.
-pub use self::{MulticastPlan as Plan, MulticastResults as Outcome, OrderResult as Row};
-
 /// Maximum number of members.
 pub const MEMBERS_MAX: usize = 512;
 /// Maximum number of members for total order by timestamps. Every member reacts to each message, so larger groups would

@@ -4,14 +4,14 @@ use kv_config::table::{Column, Sheet};
 
 use crate::markup::{escaped, with_code};
 use crate::report::table::{notes, sheets};
-use crate::report::{ExtraResults, Results, Section, sections};
+use crate::report::{Results, Section, sections};
 
 /// Formats the tables and notes of `report` as HTML.
-pub(super) fn tables(results: &Results, extra: &ExtraResults) -> String {
+pub(super) fn tables(results: &Results) -> String {
     let sections = sections(results);
     let tables: String = sheets(&sections).iter().map(|sheet| table(sheet, &sections)).collect();
     let paragraph = |note: &String| format!("<p>{}</p>\n", with_code(note.trim_end()));
-    let notes: String = notes(results, extra).iter().map(paragraph).collect();
+    let notes: String = notes(results).iter().map(paragraph).collect();
     format!(
         "<p class=\"notes\">Wide tables scroll sideways.</p>\n{tables}<div class=\"notes\">\n{notes}</div>\n"
     )
@@ -51,7 +51,7 @@ mod tests {
 
     #[test]
     fn the_tables_have_the_columns_and_the_rows_of_the_printed_ones() {
-        let html = tables(&results(), &ExtraResults::default());
+        let html = tables(&results());
         assert_eq!(html.matches("scope=\"col\"").count(), 12 + 13);
         assert_eq!(html.matches("scope=\"rowgroup\"").count(), 2 * 2);
         assert_eq!(html.matches("scope=\"row\"").count(), 2 * 8);

@@ -24,7 +24,7 @@ use serde::Serialize;
 
 use crate::markup::escaped;
 use crate::metrics::{History, Run, RunFigures};
-use crate::report::{ExtraResults, Header, Results, Section, sections};
+use crate::report::{Header, Results, Section, sections};
 use crate::summary::{GroupSummary, median_run};
 use crate::topology::{Graph, Topology};
 use crate::world::Delay;
@@ -88,11 +88,6 @@ pub fn is_of(figures: &RunFigures, run: &Run) -> bool {
 /// Renders the page. Groups of `results` without a run in `shown` appear in the table only.
 #[must_use]
 pub fn render(results: &Results, shown: &[Shown<'_>]) -> String {
-    render_with(results, &ExtraResults::default(), shown)
-}
-
-/// Renders the page with the further results.
-pub(crate) fn render_with(results: &Results, extra: &ExtraResults, shown: &[Shown<'_>]) -> String {
     let sections = sections(results);
     let networks =
         sections.iter().filter_map(|section| RecordedNetwork::of(section, results, shown));
@@ -106,9 +101,9 @@ pub(crate) fn render_with(results: &Results, extra: &ExtraResults, shown: &[Show
         "{}<section aria-labelledby=\"figures\">\n<h2 id=\"figures\">Figures</h2>\n{}{}</section>",
         plots::render(results),
         left_out(results, shown),
-        below::tables(results, extra)
+        below::tables(results)
     );
-    let summary = summary::render(results, extra);
+    let summary = summary::render(results);
     [top, "<body>", &summary, head, &below, middle, place, &script_safe(&data), "<", tail].concat()
 }
 

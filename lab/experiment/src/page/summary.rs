@@ -2,7 +2,7 @@
 
 use crate::markup::{escaped, with_code};
 use crate::report::table::{answers, remarks};
-use crate::report::{Answer, ExtraResults, Results};
+use crate::report::{Answer, Results};
 
 /// Lays the answers out as cards, which stand below each other on a phone.
 const STYLE: &str = "\
@@ -13,10 +13,10 @@ const STYLE: &str = "\
 #summary li { margin: 6px 0; }
 #summary p { max-width: 120ch; }";
 
-pub(super) fn render(results: &Results, extra: &ExtraResults) -> String {
-    let cards: String = answers(results, extra).iter().map(card).collect();
+pub(super) fn render(results: &Results) -> String {
+    let cards: String = answers(results).iter().map(card).collect();
     let paragraph = |remark: &String| format!("<p>{}</p>\n", with_code(remark));
-    let remarks: String = remarks(results, extra).iter().map(paragraph).collect();
+    let remarks: String = remarks(results).iter().map(paragraph).collect();
     format!(
         "\n<style>\n{STYLE}\n</style>\n<section id=\"summary\">\n<h1>Results of the experiment</h1>\n\
          <div>\n{cards}</div>\n{remarks}<p class=\"notes\">A replay of the runs, the plots and all figures follow.</p>\n</section>"

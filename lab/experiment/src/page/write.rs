@@ -2,11 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{Shown, is_of, render_with, runs_to_show, suite};
+use super::{Shown, is_of, render, runs_to_show, suite};
 use crate::experiment::run::{self, RunError, RunFile};
 use crate::experiment::{ExperimentError, read_graph, runs};
 use crate::metrics::{RunFigures, history_of};
-use crate::report::{self, ExtraResults, Results};
+use crate::report::{self, Results};
 use crate::topology::Graph;
 
 /// Writes the page for `results` of the experiment in `out` to `file`.
@@ -27,18 +27,15 @@ pub fn write_page(out: &Path, results: &Results, file: &Path) -> Result<(), Expe
             shown.extend(show(figures, file, dir, graph)?);
         }
     }
-    // A caller may have computed the results without writing them.
-    let stored = Some(out.join("results.json")).filter(|path| path.exists());
-    let extra = stored.map(|path| ExtraResults::read(&path)).transpose()?.unwrap_or_default();
-    let replay = || render_with(results, &extra, &shown);
-    if !extra.setup.is_suite {
+    let replay = || render(results, &shown);
+    if !results.setup.is_suite {
         return Ok(report::write_file(file, &replay())?);
     }
     // The suite has runs to replay only if the user asked it to keep their traces.
     if !shown.is_empty() {
         report::write_file(&out.join("replay.html"), &replay())?;
     }
-    Ok(report::write_file(file, &suite::render(results, &extra))?)
+    Ok(report::write_file(file, &suite::render(results))?)
 }
 
 /// Prepares a run for the page. `None` if only the results were kept.

@@ -9,12 +9,12 @@ mod clocks;
 mod csv;
 mod delivery;
 mod differences;
-mod extra;
 mod grid;
 mod observed;
 pub mod original;
 mod placement;
 mod sentences;
+mod setup;
 mod short;
 pub(crate) mod suite;
 pub(crate) mod table;
@@ -36,17 +36,16 @@ use crate::summary::GroupSummary;
 use crate::topology::Topology;
 use crate::world::{Delay, WorldPlan};
 
-pub(crate) use extra::{QuarterCopies, Setup};
 pub(crate) use grid::{Section, sections};
 pub(crate) use observed::{Observed, RunCounts};
 pub(crate) use placement::{HostedRun, Placement};
 pub(crate) use sentences::Answer;
+pub(crate) use setup::{QuarterCopies, Setup};
 pub(crate) use short::{range, short};
 
 pub use crate::metrics::HostClock;
 pub use crate::summary::summarise;
 pub use clocks::{offset_of, worst};
-pub use extra::ExtraResults;
 
 /// Maximum length of a results file, in bytes.
 const RESULTS_LEN_MAX: u64 = 1 << 30;
@@ -56,6 +55,18 @@ const RESULTS_LEN_MAX: u64 = 1 << 30;
 pub struct Results {
     /// Parameters shared by all runs.
     pub header: Header,
+    /// Payload, bandwidth and round trips, if the user chose any.
+    #[serde(default, skip_serializing_if = "Setup::is_default")]
+    pub(crate) setup: Setup,
+    /// The faults and counts observed during the runs. `None` in the files of earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) observed: Option<Observed>,
+    /// Placement of the nodes on several hosts, for each network. Empty if all nodes ran on the coordinator's host.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) placements: Vec<Placement>,
+    /// One entry per run of the suite that had the delays of the thesis.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) quarter_copies: Vec<QuarterCopies>,
     /// Summary by configuration, see [`summarise`].
     pub summary: Vec<GroupSummary>,
     /// Results of all runs, in the order of the summary, and by repeat within a group.
@@ -207,36 +218,40 @@ impl Results {
                 group.delivery.compare(flood.median_ms);
             }
         }
-        Self { header, summary, runs }
+        Self {
+            header,
+            setup: Setup::default(),
+            observed: None,
+            placements: Vec::new(),
+            quarter_copies: Vec::new(),
+            summary,
+            runs,
+        }
+    }
+
+    /// Returns whether the runs differ in their settings, so that they cannot be compared.
+    pub(crate) fn has_mixed_runs(&self) -> bool {
+        self.observed.as_ref().is_some_and(|observed| !observed.mixed_settings.is_empty())
     }
 
     /// Encodes the results as JSON, with one line for the header, each group and each run, so that two files can be
     /// compared line by line.
     #[must_use]
     pub fn to_json(&self) -> String {
-        self.to_json_with(&ExtraResults::default())
-    }
-
-    /// Encodes the results as [`to_json`](Self::to_json) does, with a line for each further result that there is.
-    #[must_use]
-    pub fn to_json_with(&self, extra: &ExtraResults) -> String {
         let mut out = format!("{{\n\"header\": {},\n", json(&self.header));
-        if extra.setup != Setup::default() {
-            out.push_str(&format!("\"setup\": {},\n", json(&extra.setup)));
+        if !self.setup.is_default() {
+            out.push_str(&format!("\"setup\": {},\n", json(&self.setup)));
         }
-        if let Some(observed) = &extra.observed {
+        if let Some(observed) = &self.observed {
             out.push_str(&format!("\"observed\": {},\n", json(observed)));
-            let findings = checks::findings(self, extra);
+            let findings = checks::findings(self);
             out.push_str(&format!("\"findings\": [{}],\n", json_lines(&findings)));
         }
-        if !extra.placements.is_empty() {
-            out.push_str(&format!("\"placements\": [{}],\n", json_lines(&extra.placements)));
+        if !self.placements.is_empty() {
+            out.push_str(&format!("\"placements\": [{}],\n", json_lines(&self.placements)));
         }
-        if !extra.quarter_copies.is_empty() {
-            out.push_str(&format!(
-                "\"quarter_copies\": [{}],\n",
-                json_lines(&extra.quarter_copies)
-            ));
+        if !self.quarter_copies.is_empty() {
+            out.push_str(&format!("\"quarter_copies\": [{}],\n", json_lines(&self.quarter_copies)));
         }
         out.push_str("\"summary\": [");
         out.push_str(&json_lines(&self.summary));
@@ -252,23 +267,18 @@ impl Results {
     ///
     /// [`ReportError::Unreadable`] or [`ReportError::NotResults`].
     pub fn read(path: &Path) -> Result<Self, ReportError> {
-        read_json(path)
+        let text = text_file::read(path, RESULTS_LEN_MAX).map_err(|bad| {
+            let reason = match bad {
+                TextError::Unreadable(reason) => reason,
+                bad => io::Error::other(bad),
+            };
+            ReportError::Unreadable { path: path.to_owned(), reason }
+        })?;
+        serde_json::from_str(&text).map_err(|error| ReportError::NotResults {
+            path: path.to_owned(),
+            reason: error.to_string(),
+        })
     }
-}
-
-/// Reads a results file, and decodes the fields that `T` has.
-fn read_json<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, ReportError> {
-    let text = text_file::read(path, RESULTS_LEN_MAX).map_err(|bad| {
-        let reason = match bad {
-            TextError::Unreadable(reason) => reason,
-            bad => io::Error::other(bad),
-        };
-        ReportError::Unreadable { path: path.to_owned(), reason }
-    })?;
-    serde_json::from_str(&text).map_err(|error| ReportError::NotResults {
-        path: path.to_owned(),
-        reason: error.to_string(),
-    })
 }
 
 /// Writes a file atomically: first to a temporary file in the same folder, which is then renamed. Readers find either

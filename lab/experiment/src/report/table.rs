@@ -6,8 +6,8 @@ use kv_config::terminal::escape;
 use super::grid::{self, Section, cell, groups, sections};
 use super::short::short;
 use super::{
-    Answer, Barrier, ExtraResults, Flood, Header, Placement, Results, caveats, checks, clocks,
-    delivery, differences, sentences, world,
+    Answer, Barrier, Flood, Header, Placement, Results, caveats, checks, clocks, delivery,
+    differences, sentences, world,
 };
 use crate::columns::{Field, sheet};
 use crate::prose;
@@ -45,10 +45,10 @@ pub(crate) fn sheets(sections: &[Section<'_>]) -> Vec<Sheet> {
 
 /// Returns the outcome that stands above the tables: the findings of the checks, how fast each mode is, and which
 /// differences are shown.
-pub(crate) fn answers(results: &Results, extra: &ExtraResults) -> Vec<Answer> {
-    let mut answers = Vec::from_iter(checks::answer(results, extra));
+pub(crate) fn answers(results: &Results) -> Vec<Answer> {
+    let mut answers = Vec::from_iter(checks::answer(results));
     // Sentences about runs with different settings would credit the modes with the effect of those settings.
-    if !extra.has_mixed_runs() {
+    if !results.has_mixed_runs() {
         answers.extend(sentences::of(results));
         answers.extend(differences::answer(results));
     }
@@ -56,25 +56,25 @@ pub(crate) fn answers(results: &Results, extra: &ExtraResults) -> Vec<Answer> {
 }
 
 /// Returns the paragraphs after the answers: the hosts, and what a reader must not conclude.
-pub(crate) fn remarks(results: &Results, extra: &ExtraResults) -> Vec<String> {
+pub(crate) fn remarks(results: &Results) -> Vec<String> {
     let mut paragraphs = Vec::from_iter(caveats::varied(results));
-    paragraphs.extend(extra.placements.iter().map(Placement::describe));
+    paragraphs.extend(results.placements.iter().map(Placement::describe));
     paragraphs
 }
 
 /// Returns the notes below the tables, one paragraph each: explanation of the columns, start phase, time of a bare
 /// flood, and incomplete results.
-pub(crate) fn notes(results: &Results, extra: &ExtraResults) -> Vec<String> {
+pub(crate) fn notes(results: &Results) -> Vec<String> {
     let mut notes = vec![LEGEND.to_owned(), delivery::LEGEND.to_owned()];
     notes.extend(world::legend(results));
     notes.extend(delivery::faster_than_flood(results));
     notes.extend(delivery::conditions(results));
     notes.extend(delivery::restarted(results));
-    notes.extend(extra.setup.notes());
+    notes.extend(results.setup.notes());
     if !results.header.overrides.is_empty() {
         notes.push(format!("With {}.", results.header.overrides.join(" ")));
     }
-    notes.extend(results.header.barrier.iter().map(|barrier| barrier_line(barrier, extra)));
+    notes.extend(results.header.barrier.iter().map(|barrier| barrier_line(barrier, results)));
     let header = &results.header;
     notes.extend(header.world.iter().map(|world| format!("Virtual time: {world}.")));
     notes.extend(header.delay.iter().map(|delay| format!("Nodes held datagrams back: {delay}.")));
@@ -91,32 +91,26 @@ impl Results {
     /// are split. Ends with a line feed.
     #[must_use]
     pub fn to_table_within(&self, width: usize) -> String {
-        self.to_table_with(&ExtraResults::default(), width)
-    }
-
-    /// Formats the summary as [`to_table_within`](Self::to_table_within) does, with the further results.
-    #[must_use]
-    pub fn to_table_with(&self, extra: &ExtraResults, width: usize) -> String {
-        if extra.setup.is_suite {
-            return super::suite::to_text(self, extra, width);
+        if self.setup.is_suite {
+            return super::suite::to_text(self, width);
         }
         let sections = sections(self);
         // A paragraph may contain text of a user, so it is escaped and wrapped again.
         let paragraph =
             |text: &String| wrapped(&escape(&text.trim_end().replace('\n', " ")), width);
         let mut text = String::new();
-        for Answer { heading, sentences } in answers(self, extra) {
+        for Answer { heading, sentences } in answers(self) {
             let sentences: Vec<_> = sentences.iter().map(|it| escape(it).into_owned()).collect();
             text += &prose::list(&escape(&heading), &sentences, width);
             text.push('\n');
         }
-        let remarks: String = remarks(self, extra).iter().map(paragraph).collect();
+        let remarks: String = remarks(self).iter().map(paragraph).collect();
         if !remarks.is_empty() {
             text += &format!("{remarks}\n");
         }
         text.push_str(&grid::render(sheets(&sections), &sections, width));
         text.push('\n');
-        text.extend(notes(self, extra).iter().map(paragraph));
+        text.extend(notes(self).iter().map(paragraph));
         text
     }
 }
@@ -128,13 +122,13 @@ fn convergence(group: &GroupSummary) -> String {
     }
 }
 
-fn barrier_line(barrier: &Barrier, extra: &ExtraResults) -> String {
+fn barrier_line(barrier: &Barrier, results: &Results) -> String {
     let Barrier { push_pull_ms, retransmit_mult, spacing_ms, warm_up_ms } = barrier;
     let warm_up = match warm_up_ms {
         0 => String::new(),
         ms => format!("The key was written {ms} ms after the first start or later."),
     };
-    if extra.observed.as_ref().is_some_and(|observed| observed.is_start_known) {
+    if results.observed.as_ref().is_some_and(|observed| observed.is_start_known) {
         return format!(
             "Nodes knew each other, and started within one interval, at most {spacing_ms} ms apart. {warm_up}"
         );

@@ -232,13 +232,6 @@ impl Graph {
         times.into_iter().flatten().max().unwrap_or_default()
     }
 
-    /// Earlier name of [`flood_time`](Self::flood_time).
-    #[doc(hidden)]
-    #[must_use]
-    pub fn floor(&self, origin: usize, delay: impl Fn(usize, usize) -> Duration) -> Duration {
-        self.flood_time(origin, delay)
-    }
-
     /// Connected components of the graph when only some nodes are live. Each component is ascending, and all are sorted
     /// by their first node.
     #[must_use]

@@ -39,9 +39,6 @@ pub use round_trips::{RoundTrips, RoundTripsError};
 pub use source::{Source, SourceError};
 pub use write::{to_ini, to_toml};
 
-// Names of earlier versions.
-pub use file::ParsedNetwork as Reading;
-
 /// Maximum dimension: 65 536 nodes.
 ///
 /// One host does not have more ports, and the configuration file of such a hypercube has 25 MB. A larger number is a

@@ -127,6 +127,10 @@ fn run(topology: Topology, dim: u32, modes: &[Mode], repeats: u32) -> Results {
         go_on: Continue::Never,
         out: temp_dir.path().join("out"),
         hosts: None,
+        payload: None,
+        bandwidth: None,
+        round_trips: None,
+        is_suite: false,
     };
     run_all(Path::new("no process is started"), &options).unwrap()
 }

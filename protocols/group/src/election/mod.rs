@@ -284,7 +284,6 @@ impl Election {
     /// With an algorithm that votes, the member keeps voting, because the quorum may need its vote. It stands again only if
     /// nobody else can be elected. If the highest name wins, the call returns `true` to say that you must take this member
     /// out of the others' views. [`Rendezvous`](Algorithm::Rendezvous) ignores the call.
-    #[doc(hidden)]
     pub fn retire(&mut self, now: Instant) -> bool {
         if self.view.others().next().is_none() {
             return false;

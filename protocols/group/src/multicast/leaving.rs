@@ -71,7 +71,6 @@ impl Multicast {
 
     /// Gives up this member's seat in a total order ahead of its [`leave`](Self::leave), so that a kill no longer costs the
     /// group a voter. The member still sends and receives messages.
-    #[doc(hidden)]
     pub fn retire(&mut self, now: Instant) {
         self.enter(now);
         if let Some(total) = &mut self.total {

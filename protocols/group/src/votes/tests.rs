@@ -233,10 +233,3 @@ proptest! {
         let _ = VoteMessage::read(&mut Reader::new(&noise));
     }
 }
-
-#[test]
-fn variants_can_be_imported_through_the_former_name() {
-    use super::Word::Yes;
-    let message: VoteMessage = Yes { epoch: 1, is_trial: false };
-    assert!(matches!(message, Yes { epoch: 1, .. }));
-}

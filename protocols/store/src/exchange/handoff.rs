@@ -95,7 +95,6 @@ impl Replica {
     }
 
     /// Sets whether this node's disk fails. Such a node still fetches all writes, but does not reply as an heir.
-    #[doc(hidden)]
     pub const fn set_disk_failing(&mut self, is_failing: bool) {
         self.handoff.is_disk_failing = is_failing;
     }

@@ -5,8 +5,6 @@
 use core::cmp::Ordering;
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
-
 use crate::element::{CollectionKind, Element};
 use crate::log::RowId;
 use crate::ranked::RankedList;
@@ -32,8 +30,6 @@ pub(crate) struct Collections {
     /// Number of changes so far.
     pub(crate) changes: u64,
     pub(crate) cause: Cause,
-    /// Item keys of the elements that changed since the last call of `take_elements`. `None` before the first call.
-    pub(crate) changed_keys: Option<Vec<Bytes>>,
 }
 
 /// The kind of write that is currently changing elements.

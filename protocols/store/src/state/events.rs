@@ -16,7 +16,6 @@ pub enum KeyEvent {
 }
 
 /// Shows whether a key that was missing has been created since, even if the key is missing again.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct CreationWatch(Arc<AtomicBool>);
 

@@ -264,16 +264,6 @@ impl Store {
         self.bulk.tidy();
     }
 
-    /// Completes all bulk writes at once, unless they are paused.
-    pub(super) fn finish_bulk_writes(&mut self) {
-        while !self.bulk.is_paused
-            && let Some((owner, id)) = self.bulk.next(None)
-        {
-            self.finish(owner, id);
-        }
-        self.bulk.tidy();
-    }
-
     /// Applies all pending writes of an element. Call this before any other change of the element.
     pub(crate) fn settle(&mut self, item_key: &[u8]) {
         if self.bulk.writes.is_empty() {

@@ -65,7 +65,6 @@ impl Store {
     }
 
     /// Returns the number of *cleanups* so far. A cleanup strips one expired value or drops one tombstone.
-    #[doc(hidden)]
     #[must_use]
     pub const fn cleanups(&self) -> u64 {
         self.collector.cleanups
@@ -74,14 +73,12 @@ impl Store {
     /// Returns the number of [cleanups](Self::cleanups) that writes have made necessary, whether or not they are due yet.
     ///
     /// The number falls when a write replaces a tombstone or removes an expiry.
-    #[doc(hidden)]
     #[must_use]
     pub const fn caused_cleanups(&self) -> i64 {
         self.collector.caused_cleanups
     }
 
     /// Pauses the [cleanups](Self::cleanups) when their number has reached `limit`, so that a disk can keep up.
-    #[doc(hidden)]
     pub const fn limit_cleanups(&mut self, limit: u64) {
         self.collector.cleanup_limit = limit;
     }

@@ -64,10 +64,7 @@ impl Store {
             return;
         };
         let (number, clock_ms) = (self.table.owner(kind, key), self.now.wall_ms);
-        let Collections { live, owners, changes, cause, changed_keys } = &mut self.collections;
-        if let Some(changed_keys) = changed_keys.as_mut().filter(|_| !is_same) {
-            changed_keys.extend(self.table.key(id).map(Bytes::copy_from_slice));
-        }
+        let Collections { live, owners, changes, cause } = &mut self.collections;
         *live += usize::from(after.is_some());
         *live -= usize::from(before.is_some());
         // The totals may lag behind the clock, but readers use the index, so an expired element must not enter it.

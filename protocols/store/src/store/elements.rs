@@ -121,20 +121,4 @@ impl Store {
         self.pass_time(now);
         self.set_item_expiry(&element.item_key(), expires.unwrap_or(0))
     }
-
-    /// Returns the item keys of the elements that local or replicated writes have changed since the last call.
-    ///
-    /// The first call returns all elements. Use [`Element::of`] to parse the keys.
-    ///
-    /// After the first call the store records each change until the next call. Each call also completes the bulk writes
-    /// in progress unless they are paused, because readers already see their results.
-    #[deprecated = "the store indexes elements itself: use `collections`"]
-    pub fn take_elements(&mut self) -> Vec<Bytes> {
-        self.finish_bulk_writes();
-        self.collections.changed_keys.replace(Vec::new()).unwrap_or_else(|| {
-            let ids = (0..self.table.capacity()).map(RowId);
-            let elements = ids.filter(|&id| self.is_element(id) && self.is_live(id));
-            elements.filter_map(|id| self.table.key(id)).map(Bytes::copy_from_slice).collect()
-        })
-    }
 }

@@ -15,7 +15,6 @@ const AWAY_MAX_MS: u64 = 60_000;
 
 impl Store {
     /// Returns the writer of an ephemeral key. Returns `None` if the key has no visible value or is not ephemeral.
-    #[doc(hidden)]
     #[must_use]
     pub fn ephemeral_writer(&self, key: &[u8]) -> Option<&Origin> {
         let id = self.table.find(key).filter(|&id| self.is_live(id))?;
@@ -23,7 +22,6 @@ impl Store {
     }
 
     /// Returns whether another writer has set the key's last value, even if that value is deleted, expired or hidden.
-    #[doc(hidden)]
     #[must_use]
     pub fn was_set_by_other(&self, key: &[u8]) -> bool {
         let set = self.table.find(key).and_then(|id| self.table.item(id)?.set);
@@ -31,7 +29,6 @@ impl Store {
     }
 
     /// Sets the time after which this node deletes the keys of an absent writer, in milliseconds.
-    #[doc(hidden)]
     pub const fn set_ephemeral_timeout(&mut self, timeout_ms: u64) {
         self.ephemeral.timeout_ms = Some(timeout_ms);
     }
@@ -40,7 +37,6 @@ impl Store {
     ///
     /// Without this information, the keys of a restarted member's earlier incarnation stay visible until the first
     /// write of the new incarnation arrives.
-    #[doc(hidden)]
     pub fn set_generations(&mut self, generations: BTreeMap<Box<[u8]>, u64>) {
         self.ephemeral.generations = generations;
         self.ephemeral.is_check_due = true;

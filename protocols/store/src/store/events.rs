@@ -34,7 +34,6 @@ impl Store {
     }
 
     /// Starts watching a key if it is missing, because its [version](Self::version) would be 0 again after a delete.
-    #[doc(hidden)]
     pub fn watch_creation(&mut self, key: &[u8]) -> Option<CreationWatch> {
         (self.version(key) == 0).then(|| self.creation_watches.add(self.hash_watched(key)))
     }

@@ -15,7 +15,6 @@ const REFUSAL_COUNTS_MS: u64 = 30_000;
 
 impl Store {
     /// Returns whether the store lacks writes of other nodes because it had no room for them.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_overfull(&self) -> bool {
         self.refused.is_some_and(|RefusedWrite { dot, at }| {

@@ -387,34 +387,3 @@ fn a_store_with_elements_comes_back_from_disk() {
     assert_eq!(again.element(&MEMBER), Some(Content::Nothing));
     assert_eq!(again.element(&SCORED), Some(Content::Score(0.5)));
 }
-
-#[test]
-#[allow(deprecated, reason = "programs of earlier versions use it")]
-fn take_elements_returns_all_elements_first_and_then_those_that_changed() {
-    let take = |world: &mut World| -> BTreeSet<Vec<u8>> {
-        let keys = world.nodes[0].replica.store_mut().take_elements();
-        keys.iter().map(|key| Element::of(key).unwrap().name.to_vec()).collect()
-    };
-    let names = |names: &[&[u8]]| names.iter().map(|name| name.to_vec()).collect::<BTreeSet<_>>();
-    let field = |name: &'static [u8]| Element { name, ..FIELD };
-    let mut world = World::new(1, 1);
-    world.set(0, "text", "value");
-    for name in [b"a", b"b", b"c"] {
-        write(&mut world, 0, &field(name), ElementUpdate::Put(b"value"));
-    }
-    let now = world.now(0);
-    world.nodes[0].replica.store_mut().remove_element(now, &field(b"c")).unwrap();
-    assert_eq!(take(&mut world), names(&[b"a", b"b"]));
-    assert_eq!(take(&mut world), names(&[]));
-
-    world.set(0, "text", "other");
-    write(&mut world, 0, &field(b"b"), ElementUpdate::Put(b"other"));
-    write(&mut world, 0, &field(b"d"), ElementUpdate::Put(b"value"));
-    assert_eq!(take(&mut world), names(&[b"b", b"d"]));
-
-    let store = world.nodes[0].replica.store_mut();
-    store.set_pace(1);
-    store.remove_elements(now, FIELD.key);
-    assert!(store.has_bulk_writes());
-    assert_eq!(take(&mut world), names(&[b"a", b"b", b"d"]));
-}

@@ -55,7 +55,7 @@ impl ScenarioRun<'_> {
         }
         // Join again if a seed node has not answered, because it may have moved to an address that nobody knows.
         for id in self.ids() {
-            let is_lost = self.world.node(id).is_some_and(|node| node.seeds_waiting() > 0);
+            let is_lost = self.world.node(id).is_some_and(|node| node.gauges().seeds_waiting() > 0);
             if self.scenario.operators || is_lost {
                 self.join(id);
             }

@@ -137,7 +137,9 @@ fn gossip_brings_nearly_all_of_a_burst_and_nothing_twice() {
     simulate(0..2, async |sim| {
         let mut members = Vec::new();
         for host in HOSTS {
-            members.push(Cluster::start(NodeOptions::lan(host, "0.0.0.0:7946")?).await?);
+            let mut options = NodeOptions::quick(host, "0.0.0.0:7946")?;
+            options.params = rumormill::Params::lan();
+            members.push(Cluster::start(options).await?);
             members.last().unwrap().join_hosts(["ada:7946"]).await?;
         }
         sim.wait_until(MINUTE, || members.iter().all(|member| member.members().len() == 3)).await;

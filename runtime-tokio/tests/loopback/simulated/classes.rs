@@ -158,7 +158,7 @@ fn all_feeds_share_one_memory_limit_and_a_leave_counts_what_each_gives_up() {
         sim.partition(&["ada"]);
         let accepted = ada.call(|node, now| {
             let payload = vec![0; node.broadcast_len_max()];
-            let count = 2 * (node.params().extra().relay_bytes_max / payload.len() - 1);
+            let count = 2 * (node.params().relay_bytes_max / payload.len() - 1);
             for channel in [BULK, SMALL].into_iter().cycle().take(count) {
                 node.broadcast(now, channel, &payload).unwrap();
             }

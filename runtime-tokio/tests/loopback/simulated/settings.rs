@@ -1,6 +1,6 @@
 //! The builder of a member's settings, and the broadcasts that its settings deliver.
 
-use rumormill::{Channel, Config, ConfigError, EventKind, ExtraConfig, Mode, Params, Zone};
+use rumormill::{Channel, Config, ConfigError, EventKind, Mode, Params, Zone};
 use rumormill_tokio::simulation::simulate;
 use rumormill_tokio::{Cluster, NodeOptions, NodeOptionsBuilder, StartError};
 use tokio::time::{sleep, timeout};
@@ -41,9 +41,9 @@ fn each_choice_reaches_the_options() {
     assert!(!params.allows([192, 0, 3, 1].into()));
     assert_eq!((params.probe_interval, params.probe_timeout), (Some(MINUTE), SECOND));
     assert_eq!(params.packet_size_max, 1200);
-    let ExtraConfig { relay_bytes_max, wait_for_all_members, fetch_replays, .. } = *params.extra();
+    let Config { relay_bytes_max, wait_for_all_members, fetch_replays, .. } = *params;
     assert_eq!((relay_bytes_max, wait_for_all_members, fetch_replays), (2 << 20, true, false));
-    assert!(params.extra().follow_paths);
+    assert!(params.follow_paths);
 }
 
 #[test]

@@ -8,7 +8,6 @@ use rumormill_host::http_error::HttpError;
 use rumormill_host::metrics::Metrics;
 
 /// The bodies of the routes about members, encoded as JSON.
-#[doc(hidden)]
 pub trait MemberSource: Debug + Send + Sync {
     /// Returns the body of `/members`.
     fn members(&self) -> Result<Bytes, HttpError>;

@@ -80,12 +80,9 @@ use tokio::time::{Instant, sleep};
 use self::blocking::BlockingQueries;
 use self::datacenter_proxy::DatacenterProxy;
 use self::dispatch::routes;
-#[doc(hidden)]
-pub use self::guard::InvalidToken as Unspeakable;
 pub use self::guard::{AccessToken, InvalidToken};
 use self::index_ages::IndexAges;
 use self::list_ages::ListAges;
-#[doc(hidden)]
 pub use self::member_source::MemberSource;
 use self::request::ApiState;
 pub use self::response::FENCING_TOKEN;
@@ -108,7 +105,7 @@ const CLIENTS_MAX: usize = 16_384;
 const EVENT_INTERVAL: u32 = 8;
 
 /// Options of the HTTP API.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct HttpOptions {
     /// Token that clients must send. Without a token the port must be on loopback.
     pub token: Option<AccessToken>,
@@ -117,13 +114,6 @@ pub struct HttpOptions {
     /// Membership in the WAN pool, the gossip cluster of all datacentres. If `None`, no requests are forwarded to or
     /// from other datacentres.
     pub wan: Option<Wan>,
-}
-
-/// Further options of the HTTP API, for the program `kv-demo`.
-#[doc(hidden)]
-#[derive(Debug)]
-#[non_exhaustive]
-pub struct ExtraHttpOptions {
     /// Minimum TTL of new sessions.
     pub session_ttl_min: Duration,
     /// Additional routes that concern this server's process. They require the permission `operate`, and are not
@@ -137,9 +127,12 @@ pub struct ExtraHttpOptions {
     pub members: Option<Arc<dyn MemberSource>>,
 }
 
-impl Default for ExtraHttpOptions {
+impl Default for HttpOptions {
     fn default() -> Self {
         Self {
+            token: None,
+            datacenter: Datacenter::default(),
+            wan: None,
             session_ttl_min: SESSION_TTL_MIN,
             local_routes: None,
             access: Access::default(),
@@ -176,11 +169,6 @@ pub struct HttpPort {
     thread: JoinHandle<()>,
 }
 
-// Released versions of `HttpPort` implement these traits, but the thread handle in it does not, so we implement them by
-// hand. That is correct because a panic cannot leave a port in an inconsistent state.
-impl std::panic::UnwindSafe for HttpPort {}
-impl std::panic::RefUnwindSafe for HttpPort {}
-
 impl HttpPort {
     /// Address of the port.
     #[must_use]
@@ -198,16 +186,6 @@ impl HttpPort {
     }
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed to HttpOptions"]
-pub type Options = HttpOptions;
-#[doc(hidden)]
-#[doc(hidden)]
-pub use self::HttpPortError as OpenError;
-#[doc(hidden)]
-#[deprecated = "renamed to HttpPort"]
-pub type Door = HttpPort;
-
 /// Serves the HTTP API on `listener`, as long as the server runs.
 ///
 /// # Errors
@@ -218,43 +196,10 @@ pub fn serve(
     server: &Server,
     options: HttpOptions,
 ) -> Result<HttpPort, HttpPortError> {
-    serve_with_session_ttl_min(listener, server, options, SESSION_TTL_MIN)
-}
-
-/// Like [`serve`], but with a custom minimum TTL for new sessions instead of [`SESSION_TTL_MIN`].
-///
-/// # Errors
-///
-/// Returns an [`HttpPortError`], whose message tells the operator what to do.
-pub fn serve_with_session_ttl_min(
-    listener: TcpListener,
-    server: &Server,
-    options: HttpOptions,
-    session_ttl_min: Duration,
-) -> Result<HttpPort, HttpPortError> {
-    serve_with(
-        listener,
-        server,
-        options,
-        ExtraHttpOptions { session_ttl_min, ..ExtraHttpOptions::default() },
-    )
-}
-
-/// Like [`serve`], with further options.
-///
-/// # Errors
-///
-/// Returns an [`HttpPortError`], whose message tells the operator what to do.
-#[doc(hidden)]
-pub fn serve_with(
-    listener: TcpListener,
-    server: &Server,
-    options: HttpOptions,
-    extra: ExtraHttpOptions,
-) -> Result<HttpPort, HttpPortError> {
     let addr = listener.local_addr()?;
-    let HttpOptions { token, datacenter, wan } = options;
-    if !is_guarded(addr, token.as_ref()) && !extra.access.has_rules() {
+    let HttpOptions { token, datacenter, wan, session_ttl_min, local_routes, access, tls, members } =
+        options;
+    if !is_guarded(addr, token.as_ref()) && !access.has_rules() {
         return Err(HttpPortError::Unguarded(addr));
     }
     let cluster = server.cluster().clone();
@@ -274,19 +219,19 @@ pub fn serve_with(
     let list_ages = ListAges::start(server.handle());
     let api = Arc::new(ApiState {
         handle: server.handle(),
-        session_ttl_min: extra.session_ttl_min,
+        session_ttl_min,
         queries,
         cluster,
         node_name,
         token,
-        access: extra.access,
-        requires_certificate: extra.tls.as_ref().is_some_and(HttpTls::requires_client_certificate),
+        access,
+        requires_certificate: tls.as_ref().is_some_and(HttpTls::requires_client_certificate),
         datacenter,
         proxy,
         index_ages,
         list_ages,
         stats: Arc::clone(server.stats()),
-        members: extra.members,
+        members,
         write_metrics: Arc::clone(&server.write_metrics),
     });
     drop(entered);
@@ -299,9 +244,9 @@ pub fn serve_with(
     let requires_secret = api.token.is_some() || api.access.has_rules() || api.requires_certificate;
     let limits =
         PortLimits::new(file_limit::Share::CELL_HTTP.files(), CLIENTS_MAX, requires_secret);
-    let [wan_routes, routes] = [None, extra.local_routes].map(|local| routes(&api, local));
+    let [wan_routes, routes] = [None, local_routes].map(|local| routes(&api, local));
     let routes = tickets::report_log_position(routes, server, &api.datacenter);
-    let clients = PortSettings { tls: extra.tls, keys: key_source(server), tokens, limits, routes };
+    let clients = PortSettings { tls, keys: key_source(server), tokens, limits, routes };
     let thread = std::thread::Builder::new().name("http".to_owned()).spawn(move || {
         runtime.block_on(async {
             let clients = serve_clients(listener, clients, closing.clone());
@@ -383,7 +328,7 @@ async fn serve_listener(
     };
     let serving = match keys.filter(|_| tls.is_none()) {
         Some(keys) => http_server::serve_with_noise(listener, keys, limits, routes, closing),
-        None => http_server::serve_with_tls(listener, tls, tokens, limits, routes, closing),
+        None => http_server::serve(listener, tls, tokens, limits, routes, closing),
     };
     serving.await;
 }
@@ -409,12 +354,6 @@ fn is_guarded(addr: SocketAddr, token: Option<&AccessToken>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn an_open_port_may_cross_catch_unwind() {
-        const fn assert_unwind_safe<T: std::panic::UnwindSafe + std::panic::RefUnwindSafe>() {}
-        assert_unwind_safe::<HttpPort>();
-    }
 
     #[test]
     fn a_port_that_other_hosts_can_reach_needs_a_token() {

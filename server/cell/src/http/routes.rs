@@ -117,7 +117,6 @@ static ROUTES: &[Route] = &[
 ];
 
 /// Returns the method and the path of every route, such as `GET /v1/kv/*`, for the test of all rules.
-#[doc(hidden)]
 pub fn route_patterns() -> impl Iterator<Item = &'static str> {
     ROUTES.iter().map(|route| route.pattern)
 }

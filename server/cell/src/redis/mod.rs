@@ -120,13 +120,6 @@ impl RedisPort {
     }
 }
 
-#[doc(hidden)]
-#[doc(hidden)]
-pub use self::RedisPortError as OpenError;
-#[doc(hidden)]
-#[deprecated = "renamed to RedisPort"]
-pub type Door = RedisPort;
-
 /// State that all connections share.
 #[derive(Debug)]
 struct SharedState {
@@ -237,50 +230,31 @@ pub fn check(addr: SocketAddr, password: Option<&Password>) -> Result<(), RedisP
     Ok(())
 }
 
+/// Options of the Redis port.
+#[derive(Debug, Default)]
+pub struct RedisOptions {
+    /// Password that clients must send. Without a password or an access file, the port must be on loopback.
+    pub password: Option<Password>,
+    /// TLS settings. If set, the port rejects plaintext connections.
+    pub tls: Option<Arc<ServerConfig>>,
+    /// A second listener, on which `INFO` and `ROLE` identify the server as a Redis Sentinel. Some client libraries check
+    /// this before they use a Sentinel.
+    pub sentinel: Option<std::net::TcpListener>,
+    /// Named tokens and the audit log. With an access file, every client must authenticate.
+    pub access: Access,
+}
+
 /// Serves Redis clients on `listener`.
 ///
 /// # Errors
 ///
-/// Returns a [`RedisPortError`] if the port needs a password or cannot be set up. The listener is then closed.
+/// Returns a [`RedisPortError`] if a port needs a password or cannot be set up. Both listeners are then closed.
 pub fn serve(
     listener: std::net::TcpListener,
     server: &Server,
-    password: Option<Password>,
-    tls: Option<Arc<ServerConfig>>,
+    options: RedisOptions,
 ) -> Result<RedisPort, RedisPortError> {
-    serve_with_sentinel(listener, None, server, password, tls)
-}
-
-/// Like [`serve`], but with a second listener on which `INFO` and `ROLE` identify the server as a Redis Sentinel. Some
-/// client libraries check this before they use a Sentinel.
-///
-/// # Errors
-///
-/// Returns a [`RedisPortError`] if a port needs a password or cannot be set up. Both listeners are then closed.
-pub fn serve_with_sentinel(
-    listener: std::net::TcpListener,
-    sentinel: Option<std::net::TcpListener>,
-    server: &Server,
-    password: Option<Password>,
-    tls: Option<Arc<ServerConfig>>,
-) -> Result<RedisPort, RedisPortError> {
-    serve_with_access(listener, sentinel, server, password, tls, Access::default())
-}
-
-/// Like [`serve_with_sentinel`], with named tokens and an audit log. If `access` has an access file, every client must
-/// authenticate, and the port needs no password to be reachable from other hosts.
-///
-/// # Errors
-///
-/// Returns a [`RedisPortError`] if a port needs a password or cannot be set up. Both listeners are then closed.
-pub fn serve_with_access(
-    listener: std::net::TcpListener,
-    sentinel: Option<std::net::TcpListener>,
-    server: &Server,
-    password: Option<Password>,
-    tls: Option<Arc<ServerConfig>>,
-    access: Access,
-) -> Result<RedisPort, RedisPortError> {
+    let RedisOptions { password, tls, sentinel, access } = options;
     let addr = listener.local_addr()?;
     for listener in sentinel.iter().chain([&listener]) {
         if !access.has_rules() {

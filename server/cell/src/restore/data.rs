@@ -50,7 +50,6 @@ pub trait DataClient {
     ) -> Result<Result<u64, String>, Self::NoResponse>;
 
     /// Announces that all further writes revert the restore.
-    #[doc(hidden)]
     fn on_rollback(&mut self) {}
 }
 

@@ -206,7 +206,8 @@ mod tests {
         };
         let server = Server::start(options).await.unwrap();
         let listener = std::net::TcpListener::bind(bind).unwrap();
-        let port = crate::redis::serve(listener, &server, None, None).unwrap();
+        let port =
+            crate::redis::serve(listener, &server, crate::redis::RedisOptions::default()).unwrap();
         let mut subscriber = TcpStream::connect(port.addr()).await.unwrap();
         let mut other = TcpStream::connect(port.addr()).await.unwrap();
         let confirmation = "*3\r\n$9\r\nsubscribe\r\n$4\r\nnews\r\n:1\r\n";

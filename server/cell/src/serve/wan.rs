@@ -68,7 +68,8 @@ impl Wan {
     ) -> Result<Self, ServeError> {
         let datacenter_name = datacenter.to_string();
         let name = [own.as_bytes(), b".", datacenter_name.as_bytes()].concat();
-        let node = NodeOptions { name: Some(NodeName::new(name)?), ..options.node };
+        let mut node = options.node;
+        node.name = Some(NodeName::new(name)?);
         let gossip_port = node.bind.port();
         let cluster = Cluster::start(node).await?;
         let gossip = SocketAddr::new(cluster.local_addr().ip(), gossip_port);

@@ -18,9 +18,3 @@ pub use operate::{
 };
 pub use services::{NameView, ServiceView};
 pub use status::{KeyView, StatusView, StoreView, WriteView};
-// Names in released versions.
-#[doc(hidden)]
-pub use {
-    changes::ChangeKind as What, host_fault::HostFault as Trouble, leader::KnownLeader as Known,
-    leader::LeaderQuery as Question, operate::JoinOutcome as Reached,
-};

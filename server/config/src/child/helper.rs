@@ -12,13 +12,6 @@ use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::{Pid, getppid};
 
-// Names in released versions.
-#[doc(hidden)]
-pub use self::{
-    CleanupProcess as Closer, block_signals as listen, exec_command as become_command,
-    helper_process as process, wait_for_parent as outlive,
-};
-
 /// Signal that the kernel sends to a helper process when its parent ends.
 const PARENT_ENDED: Signal = Signal::SIGHUP;
 

@@ -37,7 +37,6 @@ use crate::membership::problems::{Problem, Problems};
 /// The start of a line in which a node names the members that it awaits. The fix follows after the last colon.
 pub const WAITS_FOR: &str = "the node waits for ";
 /// The start of a warning in which a node names the nodes that it has lost. The fix follows after the last colon.
-#[doc(hidden)]
 pub const ALONE_AFTER_LOSING: &str = "the node is alone after losing ";
 /// The words with which a node refuses to forward a request to a server in `--cell`.
 pub const OTHER_CELL: &str = "it belongs to another cell than the one that this node uses. List the servers of only one \

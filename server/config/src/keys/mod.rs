@@ -21,9 +21,7 @@ use zeroize::Zeroizing;
 
 pub use file::{KeyFile, KeyFileError};
 // For nodes and the servers of cells, not for other programs.
-#[doc(hidden)]
 pub use manager::{KeyHolder, KeyManager, KeyStatus, RotationError, parse_install};
-#[doc(hidden)]
 pub use store::KeyStore;
 
 /// Length of a generated key in bytes, for AES-256.

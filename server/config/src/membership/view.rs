@@ -31,7 +31,7 @@ pub fn members_view(node: &Node, now: Instant, changes: &ChangeLog) -> MembersVi
         node: names::text(node.local().name),
         live: node.live_members(),
         health: node.health(),
-        seeds_waiting: node.seeds_waiting(),
+        seeds_waiting: node.gauges().seeds_waiting(),
         last_change: changes.last(),
         conflicts: changes.conflicts(now_ms(), CONFLICT_SHOWN_MS),
         leader: None,

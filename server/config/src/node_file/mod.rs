@@ -85,14 +85,6 @@ pub use seed::LAN_OPEN;
 pub use seed::{BadAddr, BadSeed, SEED_PORT, Seed, SeedAddr, SeedPlace, split_seeds};
 pub use values::{millis, pause, read_switch, retention, switch};
 
-// Names in released versions.
-#[doc(hidden)]
-pub use {
-    self::NodeOptions as NodeWishes, address::HTTP_PORT as DOOR_PORT,
-    address::NODE_DNS_PORT as DNS_DOOR_PORT, address::read_http_addr as read_door,
-    address::read_http_bind as read_own_door, http_ip::http_ip as door_ip,
-};
-
 /// Maximum size of a configuration file, in bytes: 65 536 nodes with 64 links each take some 120 MB.
 const FILE_LEN_MAX: u64 = 128 << 20;
 

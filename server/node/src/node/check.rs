@@ -6,7 +6,6 @@ use std::net::Ipv4Addr;
 
 use kv_config::Overrides;
 use kv_config::keys::Fingerprint;
-use kv_config::server_options::ServerOptions;
 use kv_config::tag::Tag;
 use kv_config::terminal::{escape, escape_json};
 use kv_config::wire::WireOptions;
@@ -14,7 +13,7 @@ use rumormill::{BootEpoch, Identity, Incarnation, Instant, NodeName, Params};
 use serde::Serialize;
 
 use super::seeds::check_lan;
-use super::setup::{NodeError, NodeSetup, Storage};
+use super::setup::{NodeError, NodeSetup};
 use crate::resp::RespConfig;
 
 /// Placeholder name of a node without `--name`.
@@ -56,7 +55,7 @@ struct Node {
 ///
 /// [`NodeError`] if the parameters are inconsistent, the name is invalid, or the address cannot be advertised.
 pub fn check(setup: &NodeSetup) -> Result<String, NodeError> {
-    let params = setup.params(&ServerOptions::default())?;
+    let params = setup.params()?;
     setup.name.as_deref().map(NodeName::new).transpose()?;
     check_tags(setup, params)?;
     check_lan(setup)?;
@@ -91,13 +90,13 @@ pub fn check(setup: &NodeSetup) -> Result<String, NodeError> {
     Ok(text)
 }
 
-impl Storage {
-    /// Validates listeners and secrets, without opening a socket.
+impl NodeSetup {
+    /// Validates the listeners, the secrets and the services, without opening a socket.
     ///
     /// # Errors
     ///
     /// The [`NodeError`] that starting the node would return.
-    pub fn check(&self) -> Result<(), NodeError> {
+    pub fn check_clients(&self) -> Result<(), NodeError> {
         self.http_token.read_token().map_err(NodeError::Token)?;
         self.resp.as_ref().map(RespConfig::check).transpose()?;
         self.offer.read(self.data_dir.as_deref())?;
@@ -146,27 +145,19 @@ fn node(setup: &NodeSetup) -> Node {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kv_config::resolve::Resolver;
     use kv_config::secret::Secret;
     use kv_config::settings::Settings;
     use kv_config::{Mode, Preset};
 
+    fn plain_setup() -> NodeSetup {
+        let settings = Settings::new(Preset::Lan, Mode::Classic, Overrides::default());
+        NodeSetup::new("127.0.0.1:7946".parse().unwrap(), settings)
+    }
+
     #[test]
     fn an_address_that_others_cannot_reach_is_refused_as_at_the_start() {
         let check = |advertise: &str| {
-            check(&NodeSetup {
-                trace_name: None,
-                name: None,
-                bind: "127.0.0.1:7946".parse().unwrap(),
-                advertise: Some(advertise.parse().unwrap()),
-                http: None,
-                seeds: Vec::new(),
-                resolver: Resolver::new(None),
-                settings: Settings::new(Preset::Lan, Mode::Classic, Overrides::default()),
-                key_file: None,
-                hints: Vec::new(),
-                election: None,
-            })
+            check(&NodeSetup { advertise: Some(advertise.parse().unwrap()), ..plain_setup() })
         };
         let refused = check("0.0.0.0:0").unwrap_err().to_string();
         assert!(refused.starts_with("0.0.0.0:7946 cannot be advertised"), "{refused}");
@@ -177,16 +168,16 @@ mod tests {
     #[test]
     fn secrets_and_listeners_are_validated_as_at_startup() {
         let missing = Secret::File("/nowhere/kv-demo".into());
-        let with_resp = |addr: &str, secret: &Secret| Storage {
+        let with_resp = |addr: &str, secret: &Secret| NodeSetup {
             resp: Some(RespConfig {
                 addr: addr.parse().unwrap(),
                 secret: secret.clone(),
                 tls: None,
             }),
-            ..Storage::default()
+            ..plain_setup()
         };
-        let refusal = |storage: Storage| storage.check().unwrap_err().to_string();
-        let token = Storage { http_token: missing.clone(), ..Storage::default() };
+        let refusal = |setup: NodeSetup| setup.check_clients().unwrap_err().to_string();
+        let token = NodeSetup { http_token: missing.clone(), ..plain_setup() };
         assert!(
             refusal(token)
                 .starts_with("--http-token-file or KV_DEMO_HTTP_TOKEN: no such file in /;")
@@ -196,7 +187,7 @@ mod tests {
                 .starts_with("--resp-password-file or KV_DEMO_RESP_PASSWORD: no such file in /;")
         );
         assert!(refusal(with_resp("0.0.0.0:1", &Secret::None)).contains("--resp-password-file"));
-        with_resp("127.0.0.1:1", &Secret::None).check().unwrap();
-        Storage::default().check().unwrap();
+        with_resp("127.0.0.1:1", &Secret::None).check_clients().unwrap();
+        plain_setup().check_clients().unwrap();
     }
 }

@@ -6,29 +6,23 @@ use std::net::SocketAddr;
 use kv_config::exposure::Insecure;
 use kv_config::greeting::{self, quoted};
 use kv_config::program::rename;
-use kv_config::server_options::{LogFormat, ServerOptions};
+use kv_config::server_options::LogFormat;
 use kv_config::settings::{Settings, core_mode, default_mode};
 use kv_config::terminal::escape;
 use kv_config::{Overrides, Preset};
 use rumormill_host::log_output::LogOutput;
 
-use super::setup::{NodeSetup, Storage};
+use super::setup::NodeSetup;
 
 /// Prints the lines to standard error, unless the log's level hides information. `addr` is the advertised address.
-pub(super) fn greet(
-    setup: &NodeSetup,
-    storage: &Storage,
-    options: &ServerOptions,
-    name: &str,
-    [addr, bound]: [SocketAddr; 2],
-) {
-    let mut lines = greeting::lines(addr, &setup.settings.wire, &invitation(setup, storage, addr));
+pub(super) fn greet(setup: &NodeSetup, name: &str, [addr, bound]: [SocketAddr; 2]) {
+    let mut lines = greeting::lines(addr, &setup.settings.wire, &invitation(setup, addr));
     // The other lines give only the advertised address, which usually is the name and the bound address too.
     if name != addr.to_string() || bound != addr {
         lines.insert(0, format!("this member is called {name}, and is bound to {bound}"));
     }
     // A line of plain text would break the parser of a log in JSON.
-    if options.log_format == Some(LogFormat::Json) {
+    if setup.server.log_format == Some(LogFormat::Json) {
         for line in &lines {
             tracing::info!("{line}");
         }
@@ -41,7 +35,7 @@ pub(super) fn greet(
 }
 
 /// Returns the command of another node, with the flags on which all nodes must agree, and without `--join`.
-fn invitation(setup: &NodeSetup, storage: &Storage, addr: SocketAddr) -> String {
+fn invitation(setup: &NodeSetup, addr: SocketAddr) -> String {
     // Only a node on this machine can reach a loopback address, and that node needs ports of its own.
     let is_local = addr.ip().to_canonical().is_loopback();
     let free_port = is_local.then(|| SocketAddr::new(addr.ip(), 0).to_string());
@@ -58,7 +52,7 @@ fn invitation(setup: &NodeSetup, storage: &Storage, addr: SocketAddr) -> String 
     ];
     let words =
         |(flag, value): (&str, Option<String>)| Some(format!(" --{flag} {}", quoted(&value?)));
-    let place = match &storage.data_dir {
+    let place = match &setup.data_dir {
         _ if !core_mode(*mode).has_channels() => String::new(),
         // A second node on this machine cannot share the directory, and with its random ports it is only a trial.
         _ if is_local => " --dev".to_owned(),

@@ -121,10 +121,6 @@ impl RespConfig {
     }
 }
 
-// Former names, for programs that were written for earlier versions.
-#[doc(hidden)]
-pub use self::{RespConfig as Door, RespError as DoorError};
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -171,7 +171,7 @@ impl Outbox {
         }
         is_paced_by_all_nodes(node)
             || !node.is_backlogged()
-                && node.rumor_bytes_waiting() <= GOSSIP_QUEUE_BYTES_MAX
+                && node.gauges().rumor_bytes_waiting() <= GOSSIP_QUEUE_BYTES_MAX
                 && self.budget.try_spend(now, len)
     }
 
@@ -184,7 +184,8 @@ impl Outbox {
         has_turn: bool,
     ) -> bool {
         // Members in mode `classic` get their copies from a queue that drops rumours when it is full.
-        let is_queue_long = node.rumor_bytes_waiting() > node.params().rumor_queue_bytes_max / 2;
+        let is_queue_long =
+            node.gauges().rumor_bytes_waiting() > node.params().rumor_queue_bytes_max / 2;
         let must_wait = if node.is_congested() { !has_turn } else { is_queue_long };
         // Unlike the store, messages have no repair of their own, so they also wait when the node has no more room to
         // keep broadcasts for members that do not answer.

@@ -84,7 +84,3 @@ pub(crate) struct InitialServices {
     registrations: BTreeMap<String, Registration>,
     folder: Option<DefinitionFolder>,
 }
-
-// Former names, for programs that were written for earlier versions.
-#[doc(hidden)]
-pub use self::ServicesConfig as Offer;

@@ -16,15 +16,6 @@ use usage::Usage;
 
 pub use table::{CommandKind, CommandSpec, Groups};
 
-/// Former name of [`CommandHandler`].
-#[doc(hidden)]
-pub use self::CommandHandler as Does;
-#[doc(hidden)]
-pub use self::CommandKind as Kind;
-/// Former name of [`CommandSpec`].
-#[deprecated = "renamed to `CommandSpec`"]
-pub type Shape = CommandSpec;
-
 /// Execution of a command at a server.
 pub trait CommandHandler {
     /// Reason why the server refuses this command, as the end of a sentence. `None`: the command is supported.

@@ -31,7 +31,6 @@ mod encoding;
 pub mod events;
 mod evict;
 mod fields;
-mod former_names;
 mod geo;
 mod hashes;
 mod hyperloglog;
@@ -79,8 +78,6 @@ pub use evict::{
     Policy, UnknownPolicy,
 };
 pub use fields::ORDERED_FIELDS_MAX;
-#[allow(deprecated, reason = "programs of earlier versions use them")]
-pub use former_names::*;
 pub use hyperloglog::merge_sketches;
 pub(crate) use sort::sort_keys;
 pub use store_keys::{KeyStore, StoreKeys};
@@ -88,7 +85,6 @@ pub use stream::{Delivery, Id, StreamChange};
 pub use table::{COMMANDS, DataHandler, handlers};
 pub use value::Type;
 pub use waiting::{AwaitedItem, Wait, parse_wait, resolve_last_ids};
-#[doc(hidden)]
 pub use watch::MISSING_SINCE;
 pub use write::{Change, DATABASES, Write};
 pub use write_set::{KeyWrite, WriteSet};

@@ -17,7 +17,6 @@ use super::text::name_hash;
 
 /// Bit that marks a [watch version](Dataset::watch_version) as that of a missing key. The other bits are the write
 /// counter.
-#[doc(hidden)]
 pub const MISSING_SINCE: u64 = 1 << 63;
 /// Number of tombstones in a chunk. The first removal after a clone of the dataset copies at most one chunk.
 const CHUNK_LEN: usize = 256;

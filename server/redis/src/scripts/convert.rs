@@ -5,7 +5,7 @@ use mlua::{IntoLua as _, Lua, LuaString, MultiValue, Table, Value};
 
 use super::budget::{Work, create_string};
 use crate::float::show;
-use crate::reply::{DECIMAL, Fault, Protocol, Reply};
+use crate::reply::{Fault, Protocol, Reply};
 
 /// Maximum nesting depth of a script's reply.
 const DEPTH_MAX: usize = 64;
@@ -78,10 +78,10 @@ pub(super) fn to_lua(
         Reply::Float(number) if is_new => one("double", Value::Number(*number)),
         Reply::Float(number) => show(*number).into_lua(lua),
         Reply::Bytes(bytes) => Ok(Value::String(create_string(lua, bytes)?)),
-        Reply::Page(text) => match text.strip_prefix(DECIMAL) {
-            Some(digits) if is_new => one("double", Value::Number(digits.parse().unwrap_or(0.0))),
-            digits => digits.unwrap_or(text).into_lua(lua),
-        },
+        Reply::Decimal(digits) if is_new => {
+            one("double", Value::Number(digits.parse().unwrap_or(0.0)))
+        }
+        Reply::Decimal(text) | Reply::Page(text) => text.as_str().into_lua(lua),
         Reply::Nothing | Reply::NoList if is_new => Ok(Value::Nil),
         Reply::Nothing | Reply::NoList => Ok(Value::Boolean(false)),
         Reply::Set(items) if is_new => {

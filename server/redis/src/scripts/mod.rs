@@ -516,7 +516,3 @@ fn sha1hex(bytes: &[u8]) -> String {
         text
     })
 }
-
-// Former names, for programs that were written for earlier versions.
-#[doc(hidden)]
-pub use self::ExecuteCommand as CarryOut;

@@ -14,15 +14,6 @@ use crate::reply::{Fault, Reply};
 pub use event_filter::EventFilter;
 pub use remote::{CountReporter, Counts, DueReport, RemoteListeners};
 
-#[doc(hidden)]
-pub use self::TopicKind as Kind;
-/// Former name of [`EventFilter`].
-#[deprecated = "renamed to `EventFilter`"]
-pub type Wish = EventFilter;
-/// Former name of [`RemoteListeners`].
-#[deprecated = "renamed to `RemoteListeners`"]
-pub type Elsewhere = RemoteListeners;
-
 /// Prefix of all channels for keyspace notifications.
 pub const ABOUT_KEYS: &[u8] = b"__key";
 /// Maximum length of a channel's name in bytes.

@@ -25,9 +25,6 @@ use crate::summary::Statistics;
 use published::{TOLERANCE, runs_to_judge};
 use spread::{EpidemicResult, spread};
 
-// Names of earlier versions.
-pub use self::PolicyResult as Row;
-
 /// Maximum number of sites.
 pub const SITES_MAX: u32 = 100_000;
 /// Maximum number of runs per policy.

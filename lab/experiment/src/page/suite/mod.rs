@@ -5,18 +5,18 @@ use kv_config::Mode;
 use super::document;
 use crate::markup::{escaped, with_code};
 use crate::plot::size_curves;
+use crate::report::Results;
 use crate::report::suite::{self, Contest, Figure, Series, Statement, TopologyVerdicts};
-use crate::report::{ExtraResults, Results};
 use crate::summary::estimate::Verdict;
 
 /// Renders the page. The same results always give the same bytes.
-pub(crate) fn render(results: &Results, extra: &ExtraResults) -> String {
-    let (all, figures) = (Series::all(results, extra), Figure::all(extra));
+pub(crate) fn render(results: &Results) -> String {
+    let (all, figures) = (Series::all(results), Figure::all(results));
     let mut body = "<main>\n".to_owned();
-    for warning in suite::warnings(results, extra) {
+    for warning in suite::warnings(results) {
         body += &format!("<p class=\"warning\">{}</p>\n", with_code(&warning));
     }
-    let contests = suite::contests(&all, results, extra);
+    let contests = suite::contests(&all, results);
     // The thesis' own baseline also forwards duplicates, so only `classic` shows what matching itself gains.
     let fair = contests.iter().find(|contest| contest.modes[1] == Mode::Classic);
     body.extend(fair.or(contests.first()).map(overview));
@@ -28,7 +28,7 @@ pub(crate) fn render(results: &Results, extra: &ExtraResults) -> String {
          <div id=\"verdicts\">\n{contests}</div>\n\
          <h2>How it was measured</h2>\n<p>{}</p>\n<p>A copy counts once, however far it travels. \
          <code>kv-demo compare</code> measures the load on each physical link.</p>\n<h2>All figures</h2>\n",
-        with_code(&suite::method(results, extra))
+        with_code(&suite::method(results))
     );
     for series in &all {
         body += &format!(

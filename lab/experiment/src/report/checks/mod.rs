@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 
-use super::{Answer, ExtraResults, Results, clocks};
+use super::{Answer, Results, clocks};
 use crate::summary::GroupSummary;
 
 pub(super) use settings::depends_on_start_order;
@@ -57,14 +57,14 @@ pub(crate) enum FindingKind {
 }
 
 /// Runs all checks. Each finding covers all networks, so their number does not grow with the experiment.
-pub(crate) fn findings(results: &Results, extra: &ExtraResults) -> Vec<Finding> {
-    let observed = extra.observed.as_ref();
+pub(crate) fn findings(results: &Results) -> Vec<Finding> {
+    let observed = results.observed.as_ref();
     let texts = [
         (FindingKind::MixedRuns, observed.and_then(settings::mixed_runs)),
         (FindingKind::Kill, observed.and_then(|it| faults::kill(results, it))),
         (FindingKind::Churn, observed.and_then(|it| faults::churn(results, it))),
         (FindingKind::Loss, observed.and_then(|it| faults::loss(results, it))),
-        (FindingKind::Bandwidth, observed.and_then(|it| faults::bandwidth(&extra.setup, it))),
+        (FindingKind::Bandwidth, observed.and_then(|it| faults::bandwidth(&results.setup, it))),
         (FindingKind::Rate, observed.and_then(|it| faults::rate(results, it))),
         (FindingKind::NoReceiver, spans::no_receiver(results)),
         (FindingKind::Traces, spans::incomplete_traces(results)),
@@ -72,8 +72,8 @@ pub(crate) fn findings(results: &Results, extra: &ExtraResults) -> Vec<Finding> 
         (FindingKind::Horizon, spans::horizon(results)),
         (FindingKind::Window, spans::window(results)),
         (FindingKind::Overlap, spans::overlap(results)),
-        (FindingKind::Delay, settings::delays(results, extra)),
-        (FindingKind::StartOrder, settings::start_order(results, extra)),
+        (FindingKind::Delay, settings::delays(results)),
+        (FindingKind::StartOrder, settings::start_order(results)),
         (FindingKind::WarmUp, settings::unsettled_routes(results)),
         (FindingKind::Clocks, clocks::warning(results)),
     ];
@@ -83,8 +83,8 @@ pub(crate) fn findings(results: &Results, extra: &ExtraResults) -> Vec<Finding> 
 }
 
 /// Returns all findings under their heading. `None` if there are none.
-pub(crate) fn answer(results: &Results, extra: &ExtraResults) -> Option<Answer> {
-    let sentences: Vec<_> = findings(results, extra).into_iter().map(|it| it.text).collect();
+pub(crate) fn answer(results: &Results) -> Option<Answer> {
+    let sentences: Vec<_> = findings(results).into_iter().map(|it| it.text).collect();
     (!sentences.is_empty()).then(|| Answer { heading: HEADING.to_owned(), sentences })
 }
 

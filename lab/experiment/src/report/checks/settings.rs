@@ -7,7 +7,7 @@ use rumormill::Stagger;
 use super::{join_names, name_modes};
 use crate::conditions::Kill;
 use crate::metrics::Overlay;
-use crate::report::{ExtraResults, Header, Observed, Results, common};
+use crate::report::{Header, Observed, Results, common};
 use crate::summary::GroupSummary;
 use crate::topology::Topology;
 use crate::world::Delay;
@@ -23,8 +23,8 @@ pub(super) fn mixed_runs(observed: &Observed) -> Option<String> {
     ))
 }
 
-pub(super) fn delays(results: &Results, extra: &ExtraResults) -> Option<String> {
-    if let Some(networks) = extra.observed.as_ref().and_then(|it| join_names(&it.unused_delays)) {
+pub(super) fn delays(results: &Results) -> Option<String> {
+    if let Some(networks) = results.observed.as_ref().and_then(|it| join_names(&it.unused_delays)) {
         return Some(format!(
             "The delays or weights in {networks} were not used. To use them, choose --delay file."
         ));
@@ -44,9 +44,9 @@ pub(in crate::report) fn depends_on_start_order(group: &GroupSummary, header: &H
         && group.tick_copies_until_convergence.is_some_and(|copies| copies > 0.0)
 }
 
-pub(super) fn start_order(results: &Results, extra: &ExtraResults) -> Option<String> {
+pub(super) fn start_order(results: &Results) -> Option<String> {
     // The header omits settings that differ between runs, so the phases of such runs are unknown.
-    if extra.has_mixed_runs() {
+    if results.has_mixed_runs() {
         return None;
     }
     let modes = name_modes(results, |group| depends_on_start_order(group, &results.header))?;

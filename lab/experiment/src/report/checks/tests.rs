@@ -8,8 +8,8 @@ use crate::report::tests::results;
 use crate::report::{Observed, RunCounts};
 
 fn texts(results: &Results, observed: Observed) -> String {
-    let extra = ExtraResults { observed: Some(observed), ..ExtraResults::default() };
-    answer(results, &extra).map(|answer| answer.sentences.join(" ")).unwrap_or_default()
+    let results = Results { observed: Some(observed), ..results.clone() };
+    answer(&results).map(|answer| answer.sentences.join(" ")).unwrap_or_default()
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn runs_without_counts_still_report_their_deaths() {
 fn mixed_runs_get_no_ranking() {
     let mixed_settings = vec!["--loss".to_owned()];
     let observed = Some(Observed { mixed_settings, ..Observed::default() });
-    let text = results().to_table_with(&ExtraResults { observed, ..ExtraResults::default() }, 100);
+    let text = Results { observed, ..results() }.to_table_within(100);
     assert!(text.contains("differ in --loss") && !text.contains("is faster"), "{text}");
     assert!(results().to_table().contains("is faster"));
 }

@@ -16,7 +16,7 @@ use kv_config::table::{Column, NONE, Sheet};
 use super::checks::findings;
 use super::sentences::{recipients, timing};
 use super::short::range;
-use super::{ExtraResults, Header, Results};
+use super::{Header, Results};
 use crate::summary::GroupSummary;
 use crate::summary::estimate::ROUNDING;
 use crate::world::Delay;
@@ -39,13 +39,9 @@ pub(crate) struct Contest {
 }
 
 /// Compares each pair of modes that ran. The pair of the thesis comes first.
-pub(crate) fn contests(
-    all: &[Series<'_>],
-    results: &Results,
-    extra: &ExtraResults,
-) -> Vec<Contest> {
+pub(crate) fn contests(all: &[Series<'_>], results: &Results) -> Vec<Contest> {
     // Runs with different flags allow no verdict.
-    if extra.has_mixed_runs() {
+    if results.has_mixed_runs() {
         return Vec::new();
     }
     let header = &results.header;
@@ -66,7 +62,7 @@ pub(crate) fn contests(
             explanation: format!("{} {}", describe(a)?, describe(b)?),
             topologies: all
                 .iter()
-                .filter_map(|it| TopologyVerdicts::of(it, [a, b], Figure::all(extra)))
+                .filter_map(|it| TopologyVerdicts::of(it, [a, b], Figure::all(results)))
                 .collect(),
             cause: cause_of_saving(all).filter(|_| b == Mode::ThesisClassic),
         })
@@ -101,12 +97,12 @@ fn duplicates(mode: Mode, header: &Header) -> &'static str {
 }
 
 /// Returns the warnings that a reader must see before any verdict.
-pub(crate) fn warnings(results: &Results, extra: &ExtraResults) -> Vec<String> {
-    findings(results, extra).into_iter().map(|finding| finding.text).collect()
+pub(crate) fn warnings(results: &Results) -> Vec<String> {
+    findings(results).into_iter().map(|finding| finding.text).collect()
 }
 
 /// Describes the conditions of the runs, and the meaning of the figures.
-pub(crate) fn method(results: &Results, extra: &ExtraResults) -> String {
+pub(crate) fn method(results: &Results) -> String {
     let header = &results.header;
     let mut sentences = vec![format!(
         "The time runs until the last node has the message, and the load counts all copies in the window. Figures \
@@ -132,20 +128,21 @@ pub(crate) fn method(results: &Results, extra: &ExtraResults) -> String {
         let text = "Probes also carry copies of thesis-matching to random members, unless you pass --piggyback off.";
         sentences.push(text.to_owned());
     }
-    sentences.extend(conditions(header, extra));
+    sentences.extend(conditions(results));
     sentences.join(" ")
 }
 
 /// Describes the conditions that the user can change with flags.
-fn conditions(header: &Header, extra: &ExtraResults) -> Vec<String> {
+fn conditions(results: &Results) -> Vec<String> {
+    let header = &results.header;
     let mut sentences = Vec::new();
     sentences.extend(header.world.map(|world| format!("Virtual time: {world}.")));
     sentences.extend(header.delay.map(|delay| format!("Nodes held datagrams back: {delay}.")));
     let mut flags = header.overrides.clone();
     flags.extend(header.conditions.map(|conditions| conditions.to_string()));
     sentences.extend((!flags.is_empty()).then(|| format!("The runs had {}.", flags.join(" "))));
-    sentences.extend(extra.setup.notes());
-    sentences.extend(extra.placements.last().map(super::Placement::describe));
+    sentences.extend(results.setup.notes());
+    sentences.extend(results.placements.last().map(super::Placement::describe));
     sentences
 }
 

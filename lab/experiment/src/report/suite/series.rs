@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use kv_config::Mode;
 use kv_config::table::Column;
 
+use super::super::Results;
 use super::super::grid::sections;
 use super::super::sentences::has_churn;
 use super::super::short::short;
-use super::super::{ExtraResults, Results};
 use crate::metrics::RunFigures;
 use crate::summary::GroupSummary;
 use crate::summary::estimate::{Estimate, ROUNDING, run_means};
@@ -52,12 +52,11 @@ pub(crate) struct ModeRuns<'a> {
 
 impl<'a> Series<'a> {
     /// Returns the series of each topology. The hypercube, which is the subject of the thesis, comes first.
-    pub(crate) fn all(results: &'a Results, extra: &ExtraResults) -> Vec<Self> {
+    pub(crate) fn all(results: &'a Results) -> Vec<Self> {
         let mut by_topology: BTreeMap<Topology, Vec<NetworkRuns<'a>>> = BTreeMap::new();
         for section in sections(results) {
             let GroupSummary { topology, nodes, .. } = *section.groups[0];
-            let modes =
-                section.groups.iter().map(|group| ModeRuns::of(group, results, extra)).collect();
+            let modes = section.groups.iter().map(|group| ModeRuns::of(group, results)).collect();
             by_topology.entry(topology).or_default().push(NetworkRuns { nodes, modes });
         }
         let series = |(topology, networks)| Self { topology, networks };
@@ -74,7 +73,7 @@ impl<'a> NetworkRuns<'a> {
 }
 
 impl<'a> ModeRuns<'a> {
-    fn of(group: &'a GroupSummary, results: &Results, extra: &ExtraResults) -> Self {
+    fn of(group: &'a GroupSummary, results: &Results) -> Self {
         let runs: Vec<&RunFigures> = results.runs.iter().filter(|run| group.sums_up(run)).collect();
         // Under churn, the convergence time includes nodes that caught up after their restart.
         let time_ms = |run: &RunFigures| match has_churn(&results.header) {
@@ -89,7 +88,7 @@ impl<'a> ModeRuns<'a> {
         };
         let key = (group.topology, group.nodes, group.mode);
         let slow =
-            extra.quarter_copies.iter().filter(|run| (run.topology, run.nodes, run.mode) == key);
+            results.quarter_copies.iter().filter(|run| (run.topology, run.nodes, run.mode) == key);
         Self {
             group,
             window_ms: runs.first().map_or(0, |run| run.window_ms),
@@ -136,8 +135,8 @@ impl<'a> ModeRuns<'a> {
 
 impl Figure {
     /// Returns the figures that an experiment has. Only the network of the thesis has quarters.
-    pub(crate) const fn all(extra: &ExtraResults) -> &'static [Self] {
-        match extra.quarter_copies.is_empty() {
+    pub(crate) const fn all(results: &Results) -> &'static [Self] {
+        match results.quarter_copies.is_empty() {
             true => &[Self::Time, Self::Load],
             false => &[Self::Time, Self::Load, Self::SlowLoad],
         }

@@ -10,20 +10,20 @@ use super::verdicts::{Statement, shortcuts};
 use super::{Contest, conditions, contests, warnings};
 use crate::prose;
 use crate::report::sentences::{recipients, timing};
-use crate::report::{ExtraResults, Header, Results};
+use crate::report::{Header, Results};
 use crate::summary::estimate::{Estimate, Verdict};
 
 /// Formats the answer for a terminal of the given width.
-pub(in crate::report) fn to_text(results: &Results, extra: &ExtraResults, width: usize) -> String {
+pub(in crate::report) fn to_text(results: &Results, width: usize) -> String {
     let paragraph = |text: &str| prose::wrap(&escape(text), width);
-    let (all, header) = (Series::all(results, extra), &results.header);
-    let mut blocks: Vec<String> = warnings(results, extra).iter().map(|it| paragraph(it)).collect();
+    let (all, header) = (Series::all(results), &results.header);
+    let mut blocks: Vec<String> = warnings(results).iter().map(|it| paragraph(it)).collect();
     if let Some(series) = all.first()
         && let Some(network) = series.networks.last()
     {
         let heading = format!(
             "{} On the {} of {} nodes:",
-            conditions(header, extra).join(" "),
+            conditions(results).join(" "),
             series.topology,
             network.nodes
         );
@@ -31,11 +31,12 @@ pub(in crate::report) fn to_text(results: &Results, extra: &ExtraResults, width:
             network.modes.iter().rev().map(|runs| describe_mode(runs, header)).collect();
         blocks.push(prose::list(&escape(&heading), &items, width));
     }
-    let contests = contests(&all, results, extra);
+    let contests = contests(&all, results);
     if contests.iter().any(|contest| !contest.topologies.is_empty()) {
         blocks.push(paragraph(&caveats(&all, &contests)));
-        blocks
-            .push(sheet(&contests, Figure::all(extra)).to_text(width).trim_end().to_owned() + "\n");
+        blocks.push(
+            sheet(&contests, Figure::all(results)).to_text(width).trim_end().to_owned() + "\n",
+        );
     }
     blocks.join("\n")
 }

@@ -7,7 +7,6 @@ use crate::topology::Topology;
 
 /// Returns the verdicts of the page as text, with a line for each card.
 fn verdicts(results: &Results) -> String {
-    let extra = ExtraResults::default();
     let line = |verdicts: TopologyVerdicts| {
         let sentence = |it: &Statement| format!(" {}: {}", it.claim, it.evidence);
         format!(
@@ -16,7 +15,7 @@ fn verdicts(results: &Results) -> String {
             verdicts.statements.iter().map(sentence).collect::<String>()
         )
     };
-    let contests = contests(&Series::all(results, &extra), results, &extra);
+    let contests = contests(&Series::all(results), results);
     contests.into_iter().flat_map(|it| it.topologies).map(line).collect()
 }
 
@@ -74,10 +73,7 @@ fn duplicates_explain_the_saving_only_if_classic_saves_as_much() {
                 run.tick_copies_in_window = copies;
             }
         });
-        assert_eq!(
-            cause_of_saving(&Series::all(&results, &ExtraResults::default())).is_some(),
-            is_explained
-        );
+        assert_eq!(cause_of_saving(&Series::all(&results)).is_some(), is_explained);
     }
 }
 
@@ -134,7 +130,7 @@ fn control_bytes_stand_beside_the_copies_unless_the_run_outlasted_the_window() {
 
 #[test]
 fn the_table_says_why_it_lacks_a_verdict() {
-    let text = to_text(&all_modes(1, |_| ()), &ExtraResults::default(), 1_000);
+    let text = to_text(&all_modes(1, |_| ()), 1_000);
     assert_eq!(text.matches("one run has no interval").count(), 1, "{text}");
     assert!(text.trim_end().ends_with(NONE) && !text.contains("quarters"), "{text}");
 }

@@ -128,9 +128,9 @@ impl Fleet {
             .take(&self.sim, &mut self.free_addresses)
             .unwrap_or_else(|| ([10, 9, number, 1], 7946).into());
         let mut options = NodeOptions::quick(name.as_str(), addr.to_string().as_str()).unwrap();
-        let mut extra = self.params.extra().clone();
-        extra.follow_paths = has_sites(self.sim.seed()) && number % 4 != 3;
-        options.params = self.params.clone().with(extra).unwrap();
+        let follow_paths = has_sites(self.sim.seed()) && number % 4 != 3;
+        options.params =
+            self.params.clone().configure(|config| config.follow_paths = follow_paths).unwrap();
         if number == 0 {
             // The founder must find itself, as nobody is ready yet.
             self.sim.set_dns("seeds", &[&name]);

@@ -92,7 +92,7 @@ pub(crate) fn serve(listener: TcpListener, state: HttpState) -> io::Result<HttpS
         runtime.block_on(async {
             // Dropping the sender also stops the server.
             let closing = async { drop(closing.await) };
-            http_server::serve_with_tls(
+            http_server::serve(
                 listener,
                 state.tls.port.clone(),
                 tokens,

@@ -134,7 +134,6 @@ static CONSUL_ROUTES: &[Route] = &[
 ];
 
 /// Returns the method and the path of each route of a node. Tests use the list to check the rule of every route.
-#[doc(hidden)]
 pub fn http_routes() -> impl Iterator<Item = (&'static str, &'static str)> {
     OWN_ROUTES.iter().chain(CONSUL_ROUTES).map(|route| (route.method, route.path))
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use rumormill_host::tls::HttpTls;
 use rumormill_lock::Tls;
 
-use crate::node::setup::ExtraSettings;
+use crate::node::setup::NodeSetup;
 
 /// TLS settings of a node.
 #[derive(Debug)]
@@ -19,8 +19,8 @@ pub(crate) struct NodeTls {
 }
 
 impl NodeTls {
-    pub(crate) fn new(extra: &ExtraSettings) -> Arc<Self> {
-        let (port, cell) = (extra.http_tls.clone(), extra.cell_tls.clone());
-        Arc::new(Self { port, cell, cell_requires_tls: extra.cell_requires_tls })
+    pub(crate) fn new(setup: &NodeSetup) -> Arc<Self> {
+        let (port, cell) = (setup.http_tls.clone(), setup.cell_tls.clone());
+        Arc::new(Self { port, cell, cell_requires_tls: setup.cell_requires_tls })
     }
 }

@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use kv_config::member_role::CELL;
-use kv_config::resolve::Resolver;
 use kv_config::settings::Settings;
 use kv_config::{Mode, Overrides};
 use rumormill::{Instant, Key, NodeName};
@@ -25,7 +24,7 @@ use crate::node::app::{AppSettings, KvApp};
 use crate::node::command::Command;
 use crate::node::election::Candidacy;
 use crate::node::restore::{RandomSeeds, restore};
-use crate::node::setup::{ExtraSettings, NodeSetup, Storage};
+use crate::node::setup::NodeSetup;
 use crate::node::snapshot::NodeSnapshot;
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
@@ -194,27 +193,19 @@ impl Fleet {
             settings.wire.keyring.install(Key::new(&[7; 16]).unwrap()).unwrap();
         }
         NodeSetup {
-            trace_name: None,
-            name: None,
-            bind,
-            advertise: None,
-            http: None,
-            seeds: Vec::new(),
-            resolver: Resolver::new(None),
-            settings,
-            key_file: None,
-            hints: Vec::new(),
+            fsync: self.cluster.plan.fsync,
             election: self
                 .cluster
                 .plan
                 .election
                 .clone()
                 .map(|algorithm| Candidacy { algorithm, expected: self.cluster.plan.size }),
+            ..NodeSetup::new(bind, settings)
         }
     }
 
     fn spawn(&mut self, boot: Boot, setup: &NodeSetup) -> ProcessId {
-        let params = setup.params(&ExtraSettings::default().server).unwrap();
+        let params = setup.params().unwrap();
         // The simulator reserves an address even for a process that is down.
         if let Some(former) = self.world.ids().find(|&id| self.world.addr(id) == setup.bind) {
             let unused = self.new_addr();
@@ -286,8 +277,8 @@ impl Fleet {
 
     pub(super) fn start(&mut self, index: usize) {
         let Machine { name, addr, disk, moved_store, .. } = &self.cluster.machines[index];
-        let extra = ExtraSettings { moved_store: moved_store.clone(), ..ExtraSettings::default() };
-        let (name, setup, disk) = (name.clone(), self.setup(*addr), disk.clone());
+        let setup = NodeSetup { moved_store: moved_store.clone(), ..self.setup(*addr) };
+        let (name, disk) = (name.clone(), disk.clone());
         self.note(format_args!(
             "machine {index} starts as {name} at {}, disk: {}",
             setup.bind,
@@ -330,15 +321,7 @@ impl Fleet {
             ctl.call(|node, now| {
                 setup.set_tags(node, now).unwrap();
                 let time = virtual_time(now);
-                let restored = restore(
-                    node,
-                    time,
-                    opened,
-                    &Storage { fsync: self.cluster.plan.fsync, ..Storage::default() },
-                    &extra,
-                    setup.election,
-                    random,
-                );
+                let restored = restore(node, time, opened, &setup, random);
                 process.app = Some(KvApp::start(node, time, restored.unwrap(), settings));
             });
         });

@@ -81,7 +81,8 @@ impl Fixture {
             disk_error: None,
             is_loading: false,
         };
-        let options = NodeOptions::lan("a", "127.0.0.1:0").unwrap();
+        let options = NodeOptions::quick("a", "127.0.0.1:0").unwrap();
+        let options = options.configure(|config| *config = rumormill::Config::lan()).unwrap();
         Self { runtime: Runtime::with_node(options, app).unwrap().0, addr }
     }
 

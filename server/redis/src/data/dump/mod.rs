@@ -25,9 +25,6 @@ pub use error::DumpError;
 pub use read::{Content, Loss};
 use read::{Numbering, kind};
 
-#[doc(hidden)]
-pub use self::DumpError as NoDump;
-
 pub(super) const HANDLERS: &[(&str, DataHandler)] =
     &[("dump", DataHandler(dump)), ("restore", DataHandler(restore))];
 
@@ -227,20 +224,6 @@ fn restore(call: &mut Call<'_>, words: &[Bytes]) -> Outcome {
         call.set_expiry(key, Some(expires_at));
     }
     Ok(OK)
-}
-
-// Former names, for programs that were written for earlier versions.
-#[doc(hidden)]
-pub use read::{read_len as len, read_text as text};
-
-#[doc(hidden)]
-#[deprecated = "use `open` on a whole dump"]
-pub fn read(kind: u8, from: &mut Bytes) -> Result<Vec<Change>, DumpError> {
-    // Later types did not exist then, and some would lose data here.
-    if kind > kind::STREAM_3 {
-        return Err(DumpError::Kind(kind));
-    }
-    Ok(read::read(Numbering::Redis, kind, from)?.changes)
 }
 
 #[cfg(test)]

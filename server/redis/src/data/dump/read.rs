@@ -218,7 +218,7 @@ fn len_or_special(from: &mut Bytes) -> Result<Len, DumpError> {
 }
 
 /// Reads a length, or another number that is not negative.
-pub fn read_len(from: &mut Bytes) -> Result<u64, DumpError> {
+pub(super) fn read_len(from: &mut Bytes) -> Result<u64, DumpError> {
     match len_or_special(from)? {
         Len::Plain(len) => Ok(len),
         Len::Special(_) => Err(DumpError::Malformed),
@@ -230,7 +230,7 @@ fn small_len(from: &mut Bytes) -> Result<usize, DumpError> {
 }
 
 /// Reads a string, perhaps stored as an integer or compressed.
-pub fn read_text(from: &mut Bytes) -> Result<Bytes, DumpError> {
+pub(super) fn read_text(from: &mut Bytes) -> Result<Bytes, DumpError> {
     match len_or_special(from)? {
         Len::Plain(len) => take(from, usize::try_from(len).unwrap_or(usize::MAX)),
         Len::Special(width @ 0..=2) => {

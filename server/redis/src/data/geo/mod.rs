@@ -54,7 +54,7 @@ fn distance_reply(distance: f64) -> Reply {
 fn point_reply(point: Point) -> Reply {
     let coordinate = |degrees: f64| {
         let digits = format!("{degrees:.17}");
-        Reply::decimal(digits.trim_end_matches('0').trim_end_matches('.'))
+        Reply::Decimal(digits.trim_end_matches('0').trim_end_matches('.').to_owned())
     };
     Reply::List(vec![coordinate(point.longitude), coordinate(point.latitude)])
 }

@@ -1,32 +1,10 @@
-//! Results that [`Results`](super::Results) cannot hold, because programs write that struct as a literal.
-
-use std::path::Path;
+//! Parts of the results that record the payload, the bandwidth and the delays of an experiment.
 
 use kv_config::Mode;
 use serde::{Deserialize, Serialize};
 
-use super::ReportError;
-use super::observed::Observed;
-use super::placement::Placement;
 use crate::quantities::{Bandwidth, Payload};
 use crate::topology::{RoundTrips, Topology};
-
-/// Further results of an experiment: its extra options, the faults that happened, and the placement of its nodes on
-/// several hosts. They are stored in `results.json` beside the [`Results`](super::Results).
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct ExtraResults {
-    #[serde(default)]
-    pub(crate) setup: Setup,
-    /// One entry per network. Empty if all nodes ran on the coordinator's host.
-    #[serde(default)]
-    pub(crate) placements: Vec<Placement>,
-    /// The faults and counts observed during the runs. `None` in the files of earlier releases.
-    #[serde(default)]
-    pub(crate) observed: Option<Observed>,
-    /// One entry per run of the suite that had the delays of the thesis.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) quarter_copies: Vec<QuarterCopies>,
-}
 
 /// The load of one run on the slow links between the quarters of the thesis' network.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -39,7 +17,7 @@ pub(crate) struct QuarterCopies {
     pub(crate) copies: f64,
 }
 
-/// Record of the extra options of an experiment.
+/// Record of the payload, the bandwidth and the round trips of an experiment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Setup {
     payload_bytes: Option<Payload>,
@@ -62,22 +40,6 @@ struct MatrixSource {
     remarks: Vec<String>,
 }
 
-impl ExtraResults {
-    /// Reads the further results from a `results.json`. Files of earlier releases have none, which is no error.
-    ///
-    /// # Errors
-    ///
-    /// [`ReportError::Unreadable`] or [`ReportError::NotResults`].
-    pub fn read(path: &Path) -> Result<Self, ReportError> {
-        super::read_json(path)
-    }
-
-    /// Returns whether the runs differ in their settings, so that they cannot be compared.
-    pub(crate) fn has_mixed_runs(&self) -> bool {
-        self.observed.as_ref().is_some_and(|observed| !observed.mixed_settings.is_empty())
-    }
-}
-
 impl Setup {
     pub(crate) fn new(
         payload: Option<Payload>,
@@ -94,6 +56,10 @@ impl Setup {
             }),
             is_suite: false,
         }
+    }
+
+    pub(super) fn is_default(&self) -> bool {
+        *self == Self::default()
     }
 
     pub(super) const fn bandwidth(&self) -> Option<Bandwidth> {

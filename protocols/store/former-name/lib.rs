@@ -1,3 +1,0 @@
-//! Former name of the package `rumormill-store`.
-
-pub use ::store::*;
