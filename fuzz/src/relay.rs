@@ -1,5 +1,5 @@
 //! The messages of the relay route: pieces, and the messages that acknowledge and repair them. Only the core can decode
-//! them, so this module writes their bytes itself, as `core/src/wire/relay.rs` describes them.
+//! them, so this module writes their bytes itself, as `core/src/wire/relay/mod.rs` describes them.
 
 use rumormill::wire::message::{Alive, Message, NodeAddr};
 use rumormill::wire::tags::{Advert, CAPABILITY_ENVELOPE, CAPABILITY_LINKS, CAPABILITY_RELAYS};
