@@ -76,7 +76,7 @@ lay_out() { # ARCH PROGRAM FOLDER
     install -D "$2" "$3/bin/kv-demo"
     ln -s kv-demo "$3/bin/rumormill"
     install -D --mode 644 --target-directory "$3/lib/systemd/system" "$here"/*.service
-    install -D --mode 644 --target-directory "$doc" "$here"/../{README,CHANGELOG,CHANGELOG-ARCHIVE,SECURITY}.md
+    install -D --mode 644 --target-directory "$doc" "$here"/../{README,CHANGELOG,SECURITY}.md
     cp -r --no-preserve mode "$here/../docs" "$doc/"
     install -D --mode 644 --target-directory "$doc/deploy" "$here"/{alerts.yaml,grafana.json}
     "$here/licenses.py" "$(target_of "$1")" ${given:+--all-features} >"$doc/copyright"

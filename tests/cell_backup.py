@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Backups of a cell beside transactions, without a leader and through older servers, and restores that are interrupted."""
+"""Backups of a cell beside transactions, without a leader and through the previous release, and restores that are interrupted."""
 
 import contextlib
 import hashlib
@@ -10,7 +10,7 @@ import signal
 import socket
 import threading
 import time
-from base64 import b64decode, b64encode
+from base64 import b64encode
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -26,8 +26,8 @@ REDIS_EVERY = 8
 class Filling:
     """The values that make a cell large. Each value is different, and can be computed from its number."""
 
-    def __init__(self, mib, value_kib, has_redis=True):
-        self.numbers, self.value_len, self.has_redis = range(mib * 1024 // value_kib), value_kib << 10, has_redis
+    def __init__(self, mib, value_kib):
+        self.numbers, self.value_len = range(mib * 1024 // value_kib), value_kib << 10
 
     def value(self, number):
         return hashlib.sha256(b"%d" % number).digest() * (self.value_len // 32)
@@ -37,7 +37,7 @@ class Filling:
             connection = HttpConnection(server.host, server.http_port, timeout=60)
             with server.redis(timeout=60) as redis, contextlib.closing(connection):
                 for number in self.numbers[first::WRITERS]:
-                    if self.has_redis and number % REDIS_EVERY == 0:
+                    if number % REDIS_EVERY == 0:
                         is_right = at_redis(redis, f"m/{number}", self.value(number))
                     else:
                         is_right = at_http(connection, f"/v1/kv/m/{number}", self.value(number))
@@ -356,49 +356,11 @@ def previous_release(context):
             check_turn(restored, earliest, last_turn())
 
 
-def older_release(context):
-    """A backup through a server of 0.1.5, which cannot send one snapshot, is whole, or says that it is not."""
-    if not context.args.older:
-        skip("--older names no program")
-    cell, file = context.cell(), context.folder / "backup.json"
-    for server in cell:
-        server.program = context.args.older
-    old = cell.start().transfer_leadership("a")
-
-    def back_up(*flags):
-        return context.cli("cell", "backup", file, "--http", old.http_address, *flags, timeout=COMMAND_TIMEOUT_S)
-
-    with moving_job(old):
-        for _ in range(10):
-            summary = json.loads(back_up("--format", "json").stdout)
-            turns = {entry["value"] for entry in json.loads(file.read_text())["keys"] if "turn" in entry["key"]}
-            expect(len(turns) == 1, "the backup has half a transaction:", turns)
-            if summary["one_moment"]:
-                turn = int(b64decode(turns.pop()))
-                with empty_server(context, f"small-{turn}-{time.monotonic_ns()}") as restored:
-                    operate(restored, "restore", file)
-                    check_turn(restored, turn, turn)
-
-    filling = Filling(65, 512, has_redis=False)
-    filling.write(old)
-    with moving_job(old) as last_turn:
-        for flags in ([], ["--stale"]):
-            output = back_up(*flags)
-            expect(not output.ok and "keep changing" in output.stderr, "a torn backup counts as whole:", output.text)
-        earliest = last_turn()
-    expect(json.loads(back_up("--format", "json").stdout)["one_moment"], "a quiet cell has no backup of one moment")
-    with empty_server(context, "large") as restored:
-        operate(restored, "restore", file)
-        check_turn(restored, earliest, last_turn())
-        filling.check(restored)
-
-
 def add_arguments(parser):
     parser.add_argument("--mib", type=int, default=6, help="the size of the cell in one-moment, at least 4")
     parser.add_argument("--value-kib", type=int, default=64, help="the size of each value")
     parser.add_argument("--count", type=int, default=3, help="the number of backups in one-moment")
     parser.add_argument("--released", type=os.path.abspath, help="the program of the previous release")
-    parser.add_argument("--older", type=os.path.abspath, help="the program of release 0.1.5")
 
 
 if __name__ == "__main__":
@@ -410,6 +372,5 @@ if __name__ == "__main__":
         without_leader,
         without_cell,
         previous_release,
-        older_release,
         add_arguments=add_arguments,
     )

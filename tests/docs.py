@@ -31,7 +31,7 @@ from typing import NamedTuple
 from harness import skip, use_secure_defaults, wait_until
 
 ROOT = Path(__file__).resolve().parents[1]
-PAGES = ["README.md", "SECURITY.md", "CHANGELOG.md", "CHANGELOG-ARCHIVE.md", *(str(page.relative_to(ROOT)) for page in sorted(ROOT.glob("docs/**/*.md")))]
+PAGES = ["README.md", "SECURITY.md", "CHANGELOG.md", *(str(page.relative_to(ROOT)) for page in sorted(ROOT.glob("docs/**/*.md")))]
 TIMEOUT_S = 60
 WALK_TIMEOUT_S = 400
 WALKS_AT_ONCE = 4

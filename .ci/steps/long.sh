@@ -126,10 +126,6 @@ step_large_upgrade() {
     check tests/large_upgrade.py "$KV" --from "$RELEASED_KV"
     check tests/paths.py "$KV" upgrade --from "$RELEASED_KV"
     check tests/cell_backup.py "$KV" previous-release --released "$RELEASED_KV"
-    # Release 0.1.5 is the last one whose servers send a backup in parts.
-    local older=0281f0d4
-    build_release $older
-    check tests/cell_backup.py "$KV" older-release --older "$CACHE/kv-demo-$older"
 }
 
 # Every fuzz target survives 20 s.

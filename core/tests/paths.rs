@@ -126,7 +126,7 @@ fn every_piece_of_a_light_payload_leaves_room_for_the_tree_but_a_large_payload_f
     assert_eq!(stats(&cluster, 0).pieces_on_paths, on_paths);
 }
 
-/// Such an anchor behaves like one of release 0.1.8, which answers a survey with a pong and cannot decode a subtree.
+/// Such an anchor answers a survey with a pong, and refuses a subtree.
 #[test]
 fn an_anchor_without_the_setting_gets_no_subtree() {
     let mut cluster = chain(|index| index != 2);

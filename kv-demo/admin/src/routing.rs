@@ -1,8 +1,8 @@
 //! Explanations for a command that cannot work at its address. Each explanation names the address or command to use.
 //!
 //! Most commands work at any address, because a node forwards requests to its cell, and a cell's server knows the
-//! members. The exceptions are a cell's server that is asked for something that only nodes have, a node without a cell,
-//! and servers of earlier versions.
+//! members. The exceptions are a cell's server that is asked for something that only nodes have, and a node without a
+//! cell.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -128,25 +128,6 @@ pub fn explain_missing_cell(addr: &SeedAddr) -> Option<String> {
         format!(
             "a node answers at {addr}, but it knows no cell: give the address of a cell's server, such as {}, or start \
              the cell with --join and the gossip address of a node",
-            http_flag(&server)
-        )
-    })
-}
-
-/// Explains why a backup or a restore must not go through `addr`. A node of 0.1.3 does not forward requests for Redis'
-/// data, and its status 404 would look like a cell without such data.
-#[must_use]
-pub fn explain_missing_redis(addr: &SeedAddr) -> Option<String> {
-    if !port_diagnosis::is_node(addr) {
-        return None;
-    }
-    // No cell has this route, so the request needs no permission. Only the origin of the error matters.
-    let node = NodeClient::with_timeout(addr.clone(), LOOKUP_TIMEOUT);
-    node.get_raw("v1/redis/forwarded?stale").ok()?.is_refusal(RefusalCode::NoNodeRoute).then(|| {
-        let server = SeedAddr { host: addr.host.clone(), port: 8_500 };
-        format!(
-            "the node at {addr} is older than 0.1.4, and does not forward the cell's Redis data: give the address of a \
-             cell's server, such as {}",
             http_flag(&server)
         )
     })

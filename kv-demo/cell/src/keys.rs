@@ -12,7 +12,7 @@ use crate::operate::parse;
 use crate::restore_turn::Turn;
 
 /// Parses a key of a response. `None` if the key does not exist.
-pub(crate) fn parse_key(record: &Value) -> Result<Option<CurrentKey>, ClientError> {
+fn parse_key(record: &Value) -> Result<Option<CurrentKey>, ClientError> {
     let modified = record["ModifyIndex"].as_u64().ok_or(ClientError::NoCell)?;
     let value = BASE64_STANDARD.decode(record["Value"].as_str().unwrap_or_default());
     let owner = record["Ephemeral"].as_str().map(str::parse).transpose();
@@ -27,26 +27,21 @@ pub(crate) fn parse_key(record: &Value) -> Result<Option<CurrentKey>, ClientErro
 }
 
 /// Fetches the given keys, in their order.
-pub(crate) fn fetch_records(
-    client: &Client,
-    keys: &[&str],
-    mode: &str,
-) -> Result<Vec<Value>, ClientError> {
+fn fetch_records(client: &Client, keys: &[&str]) -> Result<Vec<Value>, ClientError> {
     let step = |key: &&str| json!({ "KV": { "Verb": "get-or-empty", "Key": key } });
     let steps = Value::Array(keys.iter().map(step).collect()).to_string();
-    match client.ask_path("PUT", &format!("txn?{mode}"), &steps) {
+    match client.ask_path("PUT", "txn?consistent", &steps) {
         Ok(text) => {
             let mut answer: Value = parse(&text)?;
             let results = answer["Results"].as_array_mut().map(core::mem::take);
-            let fetch_records = results.unwrap_or_default().into_iter();
-            let fetch_records: Vec<_> =
-                fetch_records.map(|mut result| result["KV"].take()).collect();
-            (fetch_records.len() == keys.len()).then_some(fetch_records).ok_or(ClientError::NoCell)
+            let records = results.unwrap_or_default().into_iter();
+            let records: Vec<_> = records.map(|mut result| result["KV"].take()).collect();
+            (records.len() == keys.len()).then_some(records).ok_or(ClientError::NoCell)
         }
         // The response would exceed the limit: fetch the keys in two parts.
         Err(ClientError::Refused { status: 409, .. }) if keys.len() > 1 => {
             let (first, second) = keys.split_at(keys.len() / 2);
-            Ok([fetch_records(client, first, mode)?, fetch_records(client, second, mode)?].concat())
+            Ok([fetch_records(client, first)?, fetch_records(client, second)?].concat())
         }
         Err(error) => Err(error),
     }
@@ -93,7 +88,7 @@ impl KeyClient for KeyRestorer<'_> {
     }
 
     fn read(&mut self, keys: &[&str]) -> Result<Vec<Option<CurrentKey>>, ClientError> {
-        fetch_records(self.client, keys, "consistent")?.iter().map(parse_key).collect()
+        fetch_records(self.client, keys)?.iter().map(parse_key).collect()
     }
 
     fn change(&mut self, steps: &[KeyChange]) -> Result<Result<u64, ChangeFailure>, ClientError> {

@@ -5,14 +5,13 @@ use std::io;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use rumormill_coord::restore::{DataClient, Dataset, KeyVersion, encode_cleanup};
-use rumormill_host::refusal_code::RefusalCode;
 use rumormill_lock::ClientError;
 use rumormill_lock::blocking::Client;
 use rumormill_lock::download::Download;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::backup::{RestoreProgress, read_mode};
+use crate::backup::RestoreProgress;
 use crate::operate;
 use crate::restore_turn::Turn;
 
@@ -37,13 +36,9 @@ impl DataSnapshot<'_> {
     }
 
     /// Number of keys and libraries of functions. `None` if the data is invalid.
+    #[cfg(test)]
     pub(crate) fn count(&self) -> Option<usize> {
         self.read(0).map(|dataset| dataset.count(self.now_ms) + dataset.library_count())
-    }
-
-    /// Returns whether both snapshots have the same data. The writes include a counter, which every change raises.
-    pub(crate) fn has_same_writes(&self, other: &Self) -> bool {
-        self.writes == other.writes
     }
 
     /// Size of the decoded writes in bytes.
@@ -62,28 +57,9 @@ impl DataSnapshot<'_> {
     }
 }
 
-/// Fetches all data as text. `None` if the server's version does not support Redis.
-pub(crate) fn fetch(client: &Client, is_stale: bool) -> Result<Option<String>, ClientError> {
-    let text = download(client, read_mode(is_stale))?.map(io::read_to_string).transpose();
-    text.map_err(|error| ClientError::Unanswered(error.to_string()))
-}
-
-/// Requests the data with this query. `None` if the server's version does not support Redis.
-pub(crate) fn download(client: &Client, query: &str) -> Result<Option<Download>, ClientError> {
-    match client.download(&format!("{PATH}?{query}")) {
-        Ok(download) => Ok(Some(download)),
-        // A node of 0.1.3 answers 404 as well, although its cell may have data.
-        Err(ClientError::Refused { status: 404, why })
-            if !RefusalCode::NoNodeRoute.matches(None, &why) =>
-        {
-            Ok(None)
-        }
-        Err(error) => Err(error),
-    }
-}
-
-pub(crate) fn parse(text: &str) -> Option<DataSnapshot<'_>> {
-    serde_json::from_str(text).ok()
+/// Requests the data with this query.
+pub(crate) fn download(client: &Client, query: &str) -> Result<Download, ClientError> {
+    client.download(&format!("{PATH}?{query}"))
 }
 
 /// Restores the data of Redis' clients over HTTP.
@@ -126,8 +102,10 @@ impl DataClient for DataRestorer<'_> {
     }
 
     fn read(&mut self) -> Result<(Dataset, u64), ClientError> {
-        let text = fetch(self.client, false)?.ok_or(ClientError::NoCell)?;
-        let snapshot = parse(&text).ok_or(ClientError::NoCell)?;
+        let text = io::read_to_string(download(self.client, "consistent")?);
+        let text = text.map_err(|error| ClientError::Unanswered(error.to_string()))?;
+        let snapshot: DataSnapshot<'_> =
+            serde_json::from_str(&text).map_err(|_| ClientError::NoCell)?;
         Ok((snapshot.read(0).ok_or(ClientError::NoCell)?, snapshot.now_ms))
     }
 

@@ -1,7 +1,7 @@
 //! Checks that the addresses of a command lead to a cell, either directly or through a node.
 
 use kv_admin::connection::http_flag;
-use kv_admin::routing::{explain_missing_cell, explain_missing_redis, knows_local_server};
+use kv_admin::routing::{explain_missing_cell, knows_local_server};
 use kv_config::SeedAddr;
 use kv_config::port_diagnosis;
 use kv_config::terminal::tell;
@@ -31,10 +31,4 @@ pub(super) fn check(addrs: &[SeedAddr]) -> Option<String> {
         last = Some(if port_diagnosis::is_node(addr) { explain_missing_cell(addr)? } else { why });
     }
     last
-}
-
-/// Like [`check`], for commands that also transfer the cell's Redis data. Any of the addresses may get the request, so
-/// all of them must be able to serve it.
-pub(super) fn check_for_backup(addrs: &[SeedAddr]) -> Option<String> {
-    check(addrs).or_else(|| addrs.iter().find_map(explain_missing_redis))
 }

@@ -203,9 +203,8 @@ fn the_request_of_a_client_that_has_gone_is_cancelled() {
     }
 }
 
-/// Programs of 0.1.4 read no codes, so each text must also keep its released phrase.
 #[test]
-fn refusals_have_their_code_and_their_released_phrase() {
+fn refusals_have_their_code() {
     let dir = Dir::new("refusal-codes");
     let cell = Cell::start(&dir);
     let node = Node::start(&dir, "n", &[]);
@@ -220,11 +219,10 @@ fn refusals_have_their_code_and_their_released_phrase() {
         (cell.http, "/v1/locks", RULES_REQUIRED, RefusalCode::UnknownToken),
     ] {
         let text = format!("GET {path} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\r\n");
-        let response = wait_for(reason.name(), || {
+        wait_for(reason.name(), || {
             let response = read_to_string(send(addr, &text)).unwrap();
-            (header(&response, RefusalCode::HEADER) == Some(reason.name())).then_some(response)
+            (header(&response, RefusalCode::HEADER) == Some(reason.name())).then_some(())
         });
-        assert!(reason.matches(None, &response), "{response}");
     }
 }
 

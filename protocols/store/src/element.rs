@@ -2,7 +2,7 @@
 //!
 //! The store holds each element as a separate *item*, like an ordinary key. The key of that item, the *item key*,
 //! encodes the collection's type and key and the element's name. So replication, merging, saving and garbage collection
-//! need no special code for collections, and nodes of older releases replicate elements as ordinary keys.
+//! need no special code for collections.
 
 use bytes::Bytes;
 

@@ -18,7 +18,7 @@ pub(crate) const CHANNEL: Channel = Channel(0xfff3);
 /// Prefix of each message. Earlier releases let applications use this channel, so messages without the prefix are still
 /// delivered to the application.
 const MAGIC: &[u8] = b"\xffreq";
-/// Start of an inquiry. Release 0.1.7 knows an inquiry only in this form, which looks like the
+/// Start of an inquiry. Release 0.1.9 knows an inquiry only in this form, which looks like the
 /// refusal of a request that nobody has made.
 const INQUIRY: &[u8] = &[2, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff];
 /// Bytes that precede the payload of a request.

@@ -2,10 +2,6 @@
 //!
 //! The text of an error is for people. If a program must act on one particular error, and the status does not single
 //! that error out, then the response also has a code in the header [`RefusalCode::HEADER`].
-//!
-//! Releases up to 0.1.4 neither send nor read codes. So we recognise their errors by phrases, which a command needs
-//! to back up such a server, or to say that the server is too old. Our own texts keep those phrases, because programs
-//! that were built with those releases still read them.
 
 /// Reason for an HTTP error, in a form for programs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,41 +53,9 @@ impl RefusalCode {
         }
     }
 
-    /// Returns whether an error response has this reason. The response's `text` counts only if there is no `header`.
+    /// Returns whether a response with this value of the [header](Self::HEADER) has this reason.
     #[must_use]
-    pub fn matches(self, header: Option<&[u8]>, text: &str) -> bool {
-        match header {
-            Some(code) => code == self.name().as_bytes(),
-            None => self.released_phrases().iter().any(|phrase| text.contains(phrase)),
-        }
-    }
-
-    /// Returns the phrases of which releases up to 0.1.4 have one in the text of this error.
-    const fn released_phrases(self) -> &'static [&'static str] {
-        match self {
-            Self::NoNodeRoute => &["this node does not answer that"],
-            Self::NoCellRoute => &["is not a route"],
-            Self::NoCell => &["the cluster has no cell"],
-            Self::NoSeedReached => &["the node has not reached anybody yet"],
-            Self::UnknownToken => &["by its address", "token of this server"],
-            Self::TlsRequired => &["requires TLS"],
-            Self::CertificateRequired => &["requires a client certificate"],
-            // Nobody acts on these reasons without their codes.
-            Self::Loading | Self::ServerUnable | Self::OutcomeUnknown | Self::TicketUsedUp => &[],
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_text_counts_only_without_a_code() {
-        let released = "the cluster has no cell: start one";
-        assert!(RefusalCode::NoCell.matches(Some(b"no-cell"), "any other words"));
-        assert!(!RefusalCode::NoCell.matches(Some(b"a-future-code"), released));
-        assert!(RefusalCode::NoCell.matches(None, released));
-        assert!(!RefusalCode::NoCell.matches(None, "any other words"));
+    pub fn matches(self, header: Option<&[u8]>) -> bool {
+        header == Some(self.name().as_bytes())
     }
 }

@@ -13,7 +13,7 @@ pub const NODE_CHECKS_ID: &str = "";
 /// Prefix of the ids of external nodes. No id of a service has a line break.
 pub const EXTERNAL_PREFIX: char = '\n';
 
-/// Content of an entry. Its id tells the variant. Nodes of the first release skip all but services.
+/// Content of an entry. Its id tells the variant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
 pub enum Record {

@@ -75,7 +75,7 @@ pub struct Check {
 
 impl Check {
     /// Returns the check that each service of a node gets while checks of the node itself do not pass. With it the record
-    /// of a service tells its health alone, also to nodes of the first release.
+    /// of a service tells its health alone.
     #[must_use]
     pub fn of_node_health(node_checks: &[Self]) -> Option<Self> {
         let worst = node_checks.iter().max_by_key(|check| check.health)?;

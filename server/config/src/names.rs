@@ -31,12 +31,8 @@ pub fn start_of(value: &[u8], len_max: usize) -> String {
 /// Whether `given` names this member: plainly, or escaped as on a terminal or in logs.
 #[must_use]
 pub fn is_called(name: &NodeName, given: &str) -> bool {
-    // The logs of releases before 0.1.6 escape every byte that is not ASCII.
     let (text, logged) = (text(name), name.to_string());
-    text == given
-        || escape(&text) == given
-        || logged == given
-        || name.as_bytes().escape_ascii().to_string() == given
+    text == given || escape(&text) == given || logged == given
 }
 
 /// Finds the known word that a misspelt one most resembles. `None` if none is similar.

@@ -211,7 +211,7 @@ fn check_tls_refusal(answer: &[u8]) -> Result<(), String> {
         answer.lines().find_map(|line| line.strip_prefix(RefusalCode::HEADER)?.strip_prefix(": "));
     let is_refusal = [RefusalCode::TlsRequired, RefusalCode::CertificateRequired]
         .iter()
-        .any(|reason| reason.matches(code.map(str::as_bytes), text));
+        .any(|reason| reason.matches(code.map(str::as_bytes)));
     if is_refusal { Err(text.to_owned()) } else { Ok(()) }
 }
 

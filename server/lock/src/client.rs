@@ -151,12 +151,7 @@ impl Client {
         id: &str,
         timeout: Duration,
     ) -> Result<(), ClientError> {
-        let path = format!("session/destroy/{id}");
-        let reply = self.ask("PUT", &format!("{path}?at-once"), "", timeout).await?;
-        // Servers of the first release release the locks at once anyway, and reject the parameter.
-        if reply.status == StatusCode::BAD_REQUEST {
-            return self.ask("PUT", &path, "", timeout).await?.expect().map(drop);
-        }
+        let reply = self.ask("PUT", &format!("session/destroy/{id}?at-once"), "", timeout).await?;
         reply.expect().map(drop)
     }
 

@@ -12,7 +12,7 @@ pub(crate) const ELECTION: Channel = Channel(3);
 pub(crate) const NAMES: Channel = Channel(6);
 /// Announcements of services.
 pub(crate) const SERVICES: Channel = Channel(7);
-/// Nodes make the indexes of their catalogs equal. Nodes of the first release ignore it.
+/// Nodes make the indexes of their catalogs equal.
 pub(crate) const INDEXES: Channel = Channel(9);
 /// Invitations from a restarted node to the nodes of its last run.
 pub(crate) const INVITATIONS: Channel = Channel(11);

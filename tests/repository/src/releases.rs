@@ -9,9 +9,9 @@ const RECORDED_FILES: [(&str, [u32; 3]); 3] = [
     ("kv-demo/tests/directories/VERSION/default-name", [0, 1, 8]),
 ];
 
-/// Returns the versions in the changelog's headings, such as `## [0.1.9] - 2027-01-05`, and in those of its archive.
+/// Returns the versions in the changelog's headings, such as `## [0.1.9] - 2027-01-05`.
 fn read_released_versions() -> Vec<String> {
-    let changelog = read("CHANGELOG.md") + &read("CHANGELOG-ARCHIVE.md");
+    let changelog = read("CHANGELOG.md");
     let headings =
         changelog.lines().filter_map(|line| line.strip_prefix("## [")?.split_once("] - "));
     headings.filter(|&(_, date)| date != "unreleased").map(|(version, _)| version.into()).collect()

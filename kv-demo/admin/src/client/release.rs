@@ -1,7 +1,7 @@
 //! Recognises a node or a cell's server that is too old for this program.
 //!
 //! The commands support servers of this release and of the previous one. They do not refuse an older server in advance,
-//! because most requests still work there, and because people must be able to make a backup before they upgrade.
+//! because most requests still work there.
 
 use kv_config::SeedAddr;
 use rumormill_basics::refusal_code::RefusalCode;
@@ -39,11 +39,7 @@ pub(crate) fn explain_old_release(addr: &SeedAddr, metrics: &str) -> Option<Stri
 
 /// Returns the release that the metrics show, if that release is older than `previous`.
 fn find_old_release<'a>(metrics: &'a str, previous: &str) -> Option<&'a str> {
-    let Some((_, labels)) = metrics.split_once("rumormill_build_info{version=\"") else {
-        // The first releases export other metrics, but not their version.
-        let has_metrics = metrics.lines().any(|line| line.starts_with("rumormill_"));
-        return has_metrics.then_some("0.1.3 or earlier");
-    };
+    let (_, labels) = metrics.split_once("rumormill_build_info{version=\"")?;
     let (version, _) = labels.split_once('"')?;
     (parse_version(version)? < parse_version(previous)?).then_some(version)
 }
@@ -75,7 +71,7 @@ mod tests {
                 let (status, body) = if head.starts_with("GET /metrics") {
                     ("200 OK", metrics.as_str())
                 } else {
-                    ("404 Not Found", "this is not a route\n")
+                    ("404 Not Found\r\nrumormill-refusal: no-cell-route", "this is not a route\n")
                 };
                 let _ = write!(stream, "HTTP/1.1 {status}\r\nconnection: close\r\n\r\n{body}");
             }
@@ -96,7 +92,6 @@ mod tests {
     #[test]
     fn commands_blame_a_missing_route_on_the_release_only_if_it_is_too_old() {
         for (metrics, expected) in [
-            ("rumormill_members 3\n".to_owned(), "0.1.3 or earlier, which is too old"),
             (build_info("0.1.5"), "0.1.5, which is too old"),
             (build_info(PREVIOUS_RELEASE), "is not a route"),
             (build_info(OWN_VERSION), "is not a route"),

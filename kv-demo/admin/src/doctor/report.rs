@@ -92,7 +92,7 @@ impl Report {
             }
             // The token may be meant for the nodes alone, which says nothing about the cell's health.
             401 | 403 => self.gaps.push(format!("the cell was not examined: {text}")),
-            // A node of an early version does not forward the request, and responds with 404.
+            // Status 404 means that the request has reached no cell.
             status if status == 404 || response.is_refusal(RefusalCode::NoCell) => {}
             _ => evidence.cell_error = Some(text.to_owned()),
         }

@@ -80,8 +80,8 @@ pub(super) fn tags(
     let own = [
         redis.map(|addr| (REDIS, addr.to_string())),
         setup.key_file.as_ref().map(|_| (ROTATES_KEYS, "1".to_owned())),
-        // With TLS, the tag is a URL. Nodes and clients of earlier versions cannot parse it and skip this server, so they
-        // send it no token in clear.
+        // With TLS, the tag is a URL. A client that expects a plain address cannot parse the URL and skips this server, so
+        // it sends no token in clear.
         setup.http_tls.as_ref().map(|_| (HTTP, format!("https://{http}"))),
     ];
     let own = own.into_iter().flatten().map(|(name, value)| (name.to_owned(), value));

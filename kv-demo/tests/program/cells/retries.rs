@@ -169,7 +169,7 @@ fn a_first_attempt_whose_date_is_too_old_starts_over() {
     assert_eq!(ask(node.http, "PUT /v1/kv/new?cas=0", "v"), (200, "true".to_owned()));
 }
 
-/// The relay plays a server of 0.1.5, which reports no log position and ignores a node's ticket.
+/// The relay plays a server that reports no log position and ignores a node's ticket.
 #[test]
 fn a_write_is_not_repeated_at_a_server_that_accepts_no_tickets() {
     let dir = Dir::new("retry-old");

@@ -25,7 +25,7 @@ pub(super) const LIST_LEN_MAX: usize = 2 * SERVICES_LEN_MAX;
 const ENTRY_OVERHEAD_LEN: usize = 64;
 /// Prefix of the id of the entry that holds the boot epoch of a list's owner. No id of a service has a control character.
 ///
-/// The entry is a tombstone, so nodes of 0.1.4 and earlier pass it on without interpreting it.
+/// The entry is a tombstone, because release 0.1.9 reads it only in that form.
 const BOOT_EPOCH_PREFIX: &str = "\rboot ";
 
 /// Entry of a service.
@@ -111,7 +111,7 @@ impl ServiceList {
         self.entries.insert(id, entry);
     }
 
-    /// Returns the boot epoch of the process that wrote this list. Nodes of 0.1.4 and earlier do not record it.
+    /// Returns the boot epoch of the process that wrote this list.
     pub(super) fn boot_epoch(&self) -> Option<u32> {
         let from_prefix = (Bound::Included(BOOT_EPOCH_PREFIX), Bound::Unbounded);
         let (id, _) = self.entries.range::<str, _>(from_prefix).next()?;

@@ -1,6 +1,6 @@
 //! `/v1/redis/data`: the backup of a whole cell, and the export and import of its Redis data.
 //!
-//! The backup is a parameter of this route because nodes and datacentres of earlier releases already forward the route.
+//! A backup of the whole cell is a parameter of the same route.
 
 use std::io::Write;
 use std::sync::Arc;

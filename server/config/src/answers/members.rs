@@ -83,7 +83,7 @@ pub struct MembersBody {
     /// The member table.
     #[serde(flatten)]
     pub view: MembersView,
-    /// The excluded members. Nodes of 0.1.4 and earlier have no steady view.
+    /// The excluded members.
     #[serde(default)]
     pub excluded: Exclusions,
 }

@@ -176,7 +176,7 @@ impl Evidence {
         Ok(())
     }
 
-    /// Returns the name of the route that the subject's broadcasts take. Releases before 0.1.6 do not report it.
+    /// Returns the name of the route that the subject's broadcasts take.
     #[must_use]
     pub fn broadcast_route(&self) -> Option<&str> {
         self.route.name()
@@ -189,7 +189,7 @@ impl Evidence {
         Some((*self.figures.get("kv_self_checks_total")?, self.figure("kv_uncompared_seconds")))
     }
 
-    /// Returns the size of the gossip socket's receive buffer. Releases up to 0.1.6 do not report it.
+    /// Returns the size of the gossip socket's receive buffer.
     #[must_use]
     pub fn receive_buffer_bytes(&self) -> Option<u64> {
         Some(self.figure("receive_buffer_bytes")).filter(|&bytes| bytes > 0)

@@ -10,7 +10,7 @@ use super::labels::parse_labels;
 use crate::membership::problems::Problem;
 use crate::names;
 
-/// A member's knowledge about the route of its broadcasts. The evidence is empty for members of 0.1.5 and earlier.
+/// A member's knowledge about the route of its broadcasts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RouteEvidence {
     /// The [name](BroadcastRoute::name) of the route.

@@ -25,7 +25,7 @@ impl CellReport {
 
     pub(super) fn from_json(response: &Value) -> Option<Self> {
         let server = |server: &Value| {
-            // Servers of 0.1.3 and earlier do not list the health, and Consul lists neither field.
+            // Consul lists neither the health nor the field `Alive`.
             let fallback = if server["Alive"] == false { "unreachable" } else { "healthy" };
             CellServer {
                 name: server["Node"].as_str().unwrap_or_default().to_owned(),

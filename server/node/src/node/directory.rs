@@ -25,7 +25,7 @@ use crate::channels::{INDEXES, SERVICES};
 /// Timeout for the service lists of other nodes at startup, from the arrival of the store. The other nodes may have
 /// just started, too, and nodes of early versions never send any lists.
 const LISTS_TIMEOUT_MS: u64 = 3_000;
-/// Subsequent timeout for the indexes. Nodes of the first release send none.
+/// Subsequent timeout for the indexes.
 const INDEXES_TIMEOUT_MS: u64 = 500;
 /// Interval between two exchanges of indexes: while the node starts, and afterwards.
 const START_INTERVAL_MS: u64 = 100;

@@ -52,11 +52,11 @@ pub(super) struct SavedEntry {
     /// Definitions of the checks that were registered separately.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) checks: Vec<Value>,
-    /// Names of the tokens on whose behalf checks run, by the ID of the check. Release 0.1.4 ignores this field.
+    /// Names of the tokens on whose behalf checks run, by the ID of the check.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) check_tokens: BTreeMap<String, String>,
     /// Name of the service, in lower case, to which the checks, the maintenance and the reports belong. A file may give
-    /// the ID to another service while the node is down. Release 0.1.4 ignores this field.
+    /// the ID to another service while the node is down.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) name: Option<String>,
     /// Reason for maintenance.

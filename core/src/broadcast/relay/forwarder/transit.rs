@@ -32,7 +32,7 @@ use crate::wire::relay::{Scope, Span};
 /// What this node knows of a member's support for subtrees.
 #[derive(Clone, Copy, Debug)]
 enum Support {
-    /// The member has answered a survey in this boot. It may come back without the setting, or with an older release.
+    /// The member has answered a survey in this boot. It may come back without the setting.
     Confirmed(Option<BootEpoch>),
     /// The member was surveyed at this time, and has not answered with a distance vector since.
     Surveyed(Instant),

@@ -10,9 +10,6 @@
 //! Server A dials server B. A sends [`NOISE_GREETING`] and the first message at once, so the handshake takes one round
 //! trip. B answers, and accepts the connection when A's first frame decrypts. Servers without keys exchange only the
 //! greetings, and send their frames in plaintext. A server with keys never sends or accepts plaintext.
-//!
-//! Release 0.1.3 encrypts with another scheme, and sends random bytes as its greeting. Both sides refuse such a peer,
-//! and say in the log that the peer must be upgraded.
 
 #[cfg(test)]
 mod tests;
@@ -42,7 +39,7 @@ const NOISE_GREETING: Greeting = *b"rumormill noise1";
 const PLAIN_GREETING: Greeting = [0; 16];
 /// Greeting of a listener.
 const LISTENER_GREETING: Greeting = *b"Noise, rumormill";
-/// The start of the greeting of every listener that speaks Noise. Release 0.1.4 continues with random bytes.
+/// The start of the greeting of every listener that speaks Noise.
 const SPEAKS_NOISE: &[u8] = b"Nois";
 /// Bit in a frame's length that is set if the message continues in the next frame. Noise does not use the bit, because
 /// the length is not encrypted.
@@ -113,8 +110,7 @@ fn encode_frame(body: &[u8], flags: u32) -> io::Result<Vec<u8>> {
 
 /// Logs that the peer does not speak Noise, and returns the error for that. Its kind is `PermissionDenied`.
 fn refuse_without_noise(tcp: &TcpStream) -> io::Error {
-    const REASON: &str = "the peer does not speak Noise: if it is a server of 0.1.3 or earlier, upgrade all servers to \
-        0.1.4 before you upgrade any server further";
+    const REASON: &str = "the peer does not speak Noise, so it is no server of this cell";
     // Any stranger can cause this line.
     static WARNINGS: Mutex<Throttle> = Mutex::new(Throttle::new());
     let passed = WARNINGS.lock().unwrap_or_else(PoisonError::into_inner).pass(Instant::now());

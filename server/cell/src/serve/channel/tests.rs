@@ -183,21 +183,19 @@ async fn a_plain_connection_is_not_trusted_once_the_server_has_a_key() {
 }
 
 #[tokio::test]
-async fn a_peer_without_noise_is_refused_in_both_directions_whatever_gossip_lists() {
+async fn a_peer_without_noise_is_refused_in_both_directions() {
     let member = start_member(&[1]).await;
-    // These tags are those of a server of 0.1.3.
-    member.set_tags([("coord-port", "1"), ("coord-wan-port", "1")]).unwrap();
     for purpose in [Purpose::Cell, Purpose::Wan] {
-        let (near, mut old_listener) = sockets().await;
-        old_listener.write_all(&[7; 16]).await.unwrap();
+        let (near, mut foreign_listener) = sockets().await;
+        foreign_listener.write_all(&[7; 16]).await.unwrap();
         let dialled = Channel::dial(near, &member, purpose).await;
 
-        let (mut old_dialer, far) = sockets().await;
-        old_dialer.write_all(&[7; 16]).await.unwrap();
+        let (mut foreign_dialer, far) = sockets().await;
+        foreign_dialer.write_all(&[7; 16]).await.unwrap();
         let accepted = Acceptor::new(member.clone(), purpose).accept(far).await;
 
         for error in [dialled.unwrap_err(), accepted.unwrap_err()] {
-            assert!(error.to_string().contains("upgrade all servers to 0.1.4"), "{error}");
+            assert!(error.to_string().contains("does not speak Noise"), "{error}");
         }
     }
 }

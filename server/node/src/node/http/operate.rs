@@ -180,8 +180,7 @@ pub(super) async fn leave(
     leave_and_report(&state, &permit, false).await
 }
 
-/// Leaves without counting on the disk. This is no parameter of `/leave`, because release 0.1.6 would ignore a parameter, and
-/// report a success.
+/// Leaves without counting on the disk. This is no parameter of `/leave`, because release 0.1.9 calls this route.
 pub(super) async fn decommission(
     State(state): State<HttpState>,
     Operator(permit): Operator,

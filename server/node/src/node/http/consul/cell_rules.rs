@@ -60,9 +60,9 @@ async fn explain_refusal(refusal: Response) -> Result<Response, HttpError> {
     let text = to_bytes(body, REFUSAL_LEN_MAX).await;
     let text = text.map_err(|_| HttpError::new(head.status, "Permission denied by the cell"))?;
     let code = head.headers.get(RefusalCode::HEADER).map(HeaderValue::as_bytes);
-    if RefusalCode::UnknownToken.matches(code, &String::from_utf8_lossy(&text)) {
+    if RefusalCode::UnknownToken.matches(code) {
         let why = "Permission denied: this node knows the token, but its cell does not: give the cell's servers an \
-                   --access-file that has the token, which needs version 0.1.4 or later";
+                   --access-file that has the token";
         return Err(HttpError::new(StatusCode::FORBIDDEN, why));
     }
     Ok(Response::from_parts(head, text.into()))
