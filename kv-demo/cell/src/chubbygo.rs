@@ -13,7 +13,7 @@ use thiserror::Error;
 const FILE_LEN_MAX: u64 = 1 << 20;
 
 /// Offset of the HTTP port from the port in the file, which is used for gossip.
-pub const HTTP_PORT_OFFSET: u16 = 1_000;
+pub(crate) const HTTP_PORT_OFFSET: u16 = 1_000;
 
 /// Error of a configuration file of ChubbyGo: one line that names the fix.
 #[derive(Debug, Error)]

@@ -29,9 +29,9 @@ use thiserror::Error;
 use crate::topology::{Cut, Graph, stem};
 
 /// Maximum number of messages per run.
-pub const MESSAGES_MAX: u32 = 100_000;
+pub(crate) const MESSAGES_MAX: u32 = 100_000;
 /// Maximum number of messages per second.
-pub const RATE_MAX: u32 = 100_000;
+pub(crate) const RATE_MAX: u32 = 100_000;
 /// Index of the node that writes. This node is never killed.
 pub(crate) const ORIGIN: usize = 0;
 

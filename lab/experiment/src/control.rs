@@ -89,17 +89,17 @@ pub enum NodeReport {
 }
 
 /// Maximum length of a line, in bytes. A list of 64 neighbours takes about 3 KB.
-pub const LINE_LEN_MAX: usize = 64 << 10;
+pub(crate) const LINE_LEN_MAX: usize = 64 << 10;
 
 /// Maximum number of addresses in one [`NodeCommand::Delays`], which take up to 35 KB.
-pub const DELAYS_MAX: usize = 512;
+pub(crate) const DELAYS_MAX: usize = 512;
 
 /// Decodes one command.
 ///
 /// # Errors
 ///
 /// Description of the error.
-pub fn parse_order(line: &str) -> Result<NodeCommand, String> {
+pub(crate) fn parse_order(line: &str) -> Result<NodeCommand, String> {
     if line.len() > LINE_LEN_MAX {
         return Err(format!("a line of {} bytes, at most {LINE_LEN_MAX} are read", line.len()));
     }
@@ -115,7 +115,7 @@ pub(crate) fn line(message: &impl Serialize) -> Vec<u8> {
 }
 
 /// Sends a report to the coordinator, as a line of standard output.
-pub fn report(report: &NodeReport) {
+pub(crate) fn report(report: &NodeReport) {
     // Errors are only logged: if the coordinator is gone, standard input ends as well.
     let mut out = io::stdout().lock();
     if let Err(error) = out.write_all(&line(report)).and_then(|()| out.flush()) {

@@ -8,46 +8,46 @@
 //! | [`replica`], [`peer`] | a measured member: its store, and its trace |
 //! | `node_params` | parameters of a measured member in each phase of a run |
 //! | [`trace`] | events recorded by members |
-//! | [`child`], [`subject`], [`control`] | a member as a process, and its protocol with the coordinator |
-//! | [`sim_node`], [`trace_file`] | a member in the simulator, and its trace file |
+//! | `child`, `subject`, `control` | a member as a process, and its protocol with the coordinator |
+//! | [`sim_node`], `trace_file` | a member in the simulator, and its trace file |
 //! | [`metrics`], [`summary`] | evaluation of traces |
-//! | [`report`], [`plot`], [`page`], `columns`, `markup`, `csv` | presentation of results |
-//! | [`agent`] | processes of an experiment on another host |
+//! | [`report`], `plot`, `page`, `columns`, `markup`, `csv` | presentation of results |
+//! | `agent` | processes of an experiment on another host |
 //! | [`experiment`] | sequences of runs with clusters of processes |
 //! | [`compare`] | gains of matching, immediate forwarding and pruning on a physical network |
-//! | [`election`] | comparison of leader elections in virtual time |
-//! | [`multicast`] | comparison of delivery orders in virtual time |
-//! | [`plumtree`] | reproduction of published curves of broadcast trees in virtual time |
+//! | `election` | comparison of leader elections in virtual time |
+//! | `multicast` | comparison of delivery orders in virtual time |
+//! | `plumtree` | reproduction of published curves of broadcast trees in virtual time |
 //! | [`commands`] | the command line of all these experiments |
 
-pub mod agent;
-pub mod child;
+mod agent;
+mod child;
 mod columns;
 pub mod commands;
 pub mod compare;
 mod conditions;
-pub mod control;
+mod control;
 mod csv;
-pub mod election;
+mod election;
 pub mod experiment;
 mod markup;
 pub mod metrics;
-pub mod multicast;
+mod multicast;
 mod node_params;
-pub mod page;
+mod page;
 pub mod peer;
-pub mod plot;
-pub mod plumtree;
+mod plot;
+mod plumtree;
 mod prose;
 mod quantities;
 pub mod replica;
 pub mod report;
 pub mod sim_node;
-pub mod subject;
+mod subject;
 pub mod summary;
 pub mod topology;
 pub mod trace;
-pub mod trace_file;
+mod trace_file;
 mod world;
 
 /// Whether `RUMORMILL_WHOLE=1` asks the tests to run all their cases.

@@ -40,7 +40,7 @@ impl<W: Write + Debug> Peer<W> {
     }
 
     /// Assigns the replica to its restarted node, and continues the trace.
-    pub fn adopt_again(&mut self, wall: Wall, node: &Node) {
+    pub(crate) fn adopt_again(&mut self, wall: Wall, node: &Node) {
         self.belong_to(node);
         self.recorder.mark(wall, node);
     }
@@ -105,7 +105,7 @@ impl<W: Write + Debug> Peer<W> {
     }
 
     /// Merges the state received in a push/pull.
-    pub fn merge_state(&mut self, wall: Wall, from: SocketAddr, state: &[u8]) {
+    pub(crate) fn merge_state(&mut self, wall: Wall, from: SocketAddr, state: &[u8]) {
         match self.replica.merge_state(wall.ms(), state) {
             Ok(0) => {}
             Ok(refused) => {

@@ -27,10 +27,10 @@ use crate::experiment::epidemic::Verdict;
 use crate::topology::{Graph, GraphError, Topology};
 use published::verdict;
 
-pub use published::{PublishedComparison, PublishedCost, Reliability};
+pub(crate) use published::{PublishedComparison, Reliability};
 
 /// Maximum number of nodes. Memory grows with their number.
-pub const NODES_MAX: usize = 100_000;
+pub(crate) const NODES_MAX: usize = 100_000;
 /// Number of neighbours per node: log10 of ten thousand, plus one.
 const DEGREE: u32 = 5;
 /// Index of the node that broadcasts.
@@ -48,7 +48,7 @@ const PAYLOAD: &[u8] = b"a message of the study";
 
 /// Options of a study.
 #[derive(Clone, Debug)]
-pub struct PlumtreePlan {
+pub(crate) struct PlumtreePlan {
     /// Seed of all randomness.
     pub seed: u64,
     /// Number of nodes, up to [`NODES_MAX`].
@@ -63,7 +63,7 @@ pub struct PlumtreePlan {
 
 /// Results of one broadcast.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
-pub struct Cycle {
+pub(crate) struct Cycle {
     /// Number of nodes that received the message, including the origin.
     pub reached: usize,
     /// Number of payloads sent.
@@ -82,14 +82,14 @@ impl Cycle {
     /// Relative message redundancy: payloads / (reached − 1) − 1.
     #[must_use]
     #[allow(clippy::cast_precision_loss, reason = "figures for people")]
-    pub fn rmr(&self) -> f64 {
+    pub(crate) fn rmr(&self) -> f64 {
         self.payload as f64 / (self.reached.max(2) - 1) as f64 - 1.0
     }
 }
 
 /// Results of the broadcasts after crashes.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub struct CrashResults {
+pub(crate) struct CrashResults {
     /// Share of crashed nodes, in percent.
     pub percent: u32,
     /// Whether repair by digests was on.
@@ -121,7 +121,7 @@ pub struct CrashResults {
 impl CrashResults {
     /// Number of broadcasts until one reached all connected nodes. `None` if neither did.
     #[must_use]
-    pub fn heals(&self) -> Option<u32> {
+    pub(crate) fn heals(&self) -> Option<u32> {
         let reached = [self.first.reached, self.second.reached];
         (1..).zip(reached).find(|(_, reached)| *reached == self.linked).map(|(number, _)| number)
     }
@@ -129,7 +129,7 @@ impl CrashResults {
 
 /// Results of a study.
 #[derive(Clone, Debug, Serialize)]
-pub struct PlumtreeResults {
+pub(crate) struct PlumtreeResults {
     /// Number of nodes.
     pub nodes: usize,
     /// Broadcasts without crashes, in order.
@@ -144,7 +144,7 @@ impl PlumtreeResults {
     /// Number of figures outside of their tolerance. The expected share over all origins does not count, because the
     /// paper has too few runs for a comparison.
     #[must_use]
-    pub fn outside(&self) -> usize {
+    pub(crate) fn outside(&self) -> usize {
         let costs = self.beside.iter().flat_map(PublishedComparison::verdicts);
         let reached = self.deaths.iter().map(|deaths| deaths.reached_is);
         costs.chain(reached).filter(|&found| found == Verdict::Outside).count()
@@ -153,7 +153,7 @@ impl PlumtreeResults {
 
 /// Progress of a study.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Phase {
+pub(crate) enum Phase {
     /// Broadcast without crashes, by index.
     Cycle(u32),
     /// Broadcasts after crashes: share of crashed nodes, whether repair is on, and index of the simulation.
@@ -194,7 +194,7 @@ impl App for BroadcastObserver {
 /// # Panics
 ///
 /// Panics if the plan exceeds a limit of this module.
-pub fn run(
+pub(crate) fn run(
     plan: &PlumtreePlan,
     mut tell: impl FnMut(Phase) -> ControlFlow<()>,
 ) -> Result<Option<PlumtreeResults>, GraphError> {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 /// Key and value of the original experiment, which make the message 53 bytes long.
-pub const KEY_AND_VALUE: (&str, &str) = ("mgossip", "better");
+pub(crate) const KEY_AND_VALUE: (&str, &str) = ("mgossip", "better");
 
 /// Bytes of a datagram that a payload cannot use: the key, the version, the headers, and the writer's name, which
 /// appears twice and may be an IPv6 address.

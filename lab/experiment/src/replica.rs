@@ -200,7 +200,7 @@ impl Replica {
     ///
     /// [`CodecError`] if the state is malformed. Entries before the error have been merged, which is harmless because
     /// they are independent.
-    pub fn merge_state(&mut self, wall_ms: u64, state: &[u8]) -> Result<u64, CodecError> {
+    pub(crate) fn merge_state(&mut self, wall_ms: u64, state: &[u8]) -> Result<u64, CodecError> {
         let mut refused = 0;
         for item in StateReader::new(state)? {
             let (key, entry) = item?;

@@ -23,7 +23,7 @@ const REPORT_AFTER: Duration = Duration::from_millis(50);
 
 /// Reason why a member could not run.
 #[derive(Debug, Error)]
-pub enum SubjectError {
+pub(crate) enum SubjectError {
     /// Contradictory gossip parameters.
     #[error(transparent)]
     Config(#[from] ConfigError),
@@ -45,7 +45,7 @@ pub enum SubjectError {
 /// # Errors
 ///
 /// [`SubjectError`] if the member cannot start or cannot wait for events.
-pub fn run(
+pub(crate) fn run(
     label: &str,
     bind: IpAddr,
     settings: Settings,

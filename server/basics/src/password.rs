@@ -38,13 +38,6 @@ impl Password {
     pub fn matches(&self, text: &[u8]) -> bool {
         *self == Self::new(text)
     }
-
-    /// Compares the token of an HTTP request; `None` if the request has none. Programs send it as a bearer token or in
-    /// Consul's header, browsers by basic authentication, which counts only if `accepts_basic`.
-    #[must_use]
-    pub fn matches_request(&self, headers: &HeaderMap, accepts_basic: bool) -> Option<bool> {
-        request_secret(headers, accepts_basic).map(|secret| self.matches(&secret))
-    }
 }
 
 impl fmt::Debug for Password {
@@ -103,7 +96,8 @@ mod tests {
     fn the_token_is_read_from_bearer_and_basic_authentication() {
         let token = Password::new(b"s3:cret");
         let check = |value, accepts_basic| {
-            token.matches_request(&headers(&[("authorization", value)]), accepts_basic)
+            let headers = headers(&[("authorization", value)]);
+            request_secret(&headers, accepts_basic).map(|secret| token.matches(&secret))
         };
         assert_eq!(check("Bearer s3:cret", false), Some(true));
         assert_eq!(check("bearer  s3:cret", false), Some(true));
@@ -114,6 +108,6 @@ mod tests {
         for other in ["s3:cret", "Digest s3:cret", "Basic s3:cret", "Basic"] {
             assert_eq!(check(other, true), None, "{other}");
         }
-        assert_eq!(token.matches_request(&HeaderMap::new(), true), None);
+        assert!(request_secret(&HeaderMap::new(), true).is_none());
     }
 }

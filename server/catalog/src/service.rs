@@ -8,7 +8,7 @@ use thiserror::Error;
 /// Maximum length of a name, id or tag, in bytes.
 pub const NAME_LEN_MAX: usize = 255;
 /// Maximum number of tags, and of entries in `meta`.
-pub const TAGS_MAX: usize = 64;
+pub(crate) const TAGS_MAX: usize = 64;
 /// Maximum length of a value in `meta`, in bytes.
 pub const META_LEN_MAX: usize = 512;
 /// Maximum number of checks per service.

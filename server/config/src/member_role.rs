@@ -55,7 +55,7 @@ pub fn user_tags(tags: &Tags) -> Tags {
 
 /// Whether a member is a server of a cell.
 #[must_use]
-pub fn is_server_of_cell(member: &Member<'_>) -> bool {
+pub(crate) fn is_server_of_cell(member: &Member<'_>) -> bool {
     member.tag(CELL).is_some()
 }
 

@@ -13,7 +13,7 @@ use crate::SeedAddr;
 use crate::member_role::is_server_of_cell;
 
 /// Beginning of the message about a gossip address where another service answers.
-pub const NO_GOSSIP: &str = "not a gossip port";
+pub(crate) const NO_GOSSIP: &str = "not a gossip port";
 /// Message about a seed where only a server of a cell was joined.
 pub const CELL_JOINED: &str =
     "a server of a cell answers there, which does not store the keys of nodes: join a node, too";

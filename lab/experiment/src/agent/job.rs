@@ -74,7 +74,7 @@ impl FromStr for Job {
 
 /// Path of a node's trace in a folder of traces.
 #[must_use]
-pub fn trace_path(dir: &Path, number: u32) -> PathBuf {
+pub(crate) fn trace_path(dir: &Path, number: u32) -> PathBuf {
     dir.join(format!("{}.log", node_name(number)))
 }
 

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 /// A secret that all nodes of one experiment share. Its `Debug` output omits the secret.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct GossipKey([u8; 32]);
+pub(crate) struct GossipKey([u8; 32]);
 
 impl GossipKey {
     /// Draws a fresh key from the system's random number generator.

@@ -11,11 +11,11 @@
 
 pub(crate) mod activity;
 pub(crate) mod children;
-pub mod job;
-pub mod key;
+pub(crate) mod job;
+pub(crate) mod key;
 pub(crate) mod lines;
 mod outbox;
-pub mod protocol;
+pub(crate) mod protocol;
 pub(crate) mod temp_dir;
 mod traces;
 
@@ -49,7 +49,7 @@ const LOOK_EVERY_BUSY: Duration = Duration::from_millis(5);
 
 /// Reason why an agent ended, other than a closed input. One line.
 #[derive(Debug, Error)]
-pub enum AgentError {
+pub(crate) enum AgentError {
     /// The temporary folder could not be created.
     #[error("{}: the folder for traces cannot be created ({source}): set TMPDIR to one that can be written", path.display())]
     Folder {
@@ -82,7 +82,7 @@ pub enum AgentError {
 /// # Errors
 ///
 /// [`AgentError`]. All children have exited in this case, too.
-pub fn run() -> Result<(), AgentError> {
+pub(crate) fn run() -> Result<(), AgentError> {
     let system =
         |what| move |error: io::Error| AgentError::System { what, reason: error.to_string() };
     let program = std::env::current_exe().map_err(system("tell where this program is"))?;

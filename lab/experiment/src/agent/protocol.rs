@@ -28,34 +28,34 @@ use crate::control::{NodeCommand, NodeReport};
 use crate::topology::DIM_MAX;
 
 /// Version of the protocol, increased with every incompatible change.
-pub const PROTOCOL: u32 = 5;
+pub(crate) const PROTOCOL: u32 = 5;
 
 /// Version of this program. Coordinator and agents measure together only if they run the same version.
-pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Maximum length of a trace chunk in one line, in bytes.
-pub const PIECE_LEN_MAX: usize = 32 << 10;
+pub(crate) const PIECE_LEN_MAX: usize = 32 << 10;
 
 /// Maximum length of a line, in bytes: a chunk in which JSON escapes every byte with six, and the text around.
-pub const LINE_LEN_MAX: usize = 6 * PIECE_LEN_MAX + (4 << 10);
+pub(crate) const LINE_LEN_MAX: usize = 6 * PIECE_LEN_MAX + (4 << 10);
 
 /// Maximum number of children per agent: the nodes of the largest topology.
-pub const CHILDREN_MAX: usize = 1 << DIM_MAX;
+pub(crate) const CHILDREN_MAX: usize = 1 << DIM_MAX;
 
 /// Interval between the coordinator's pings.
-pub const PING_EVERY: Duration = Duration::from_secs(1);
+pub(crate) const PING_EVERY: Duration = Duration::from_secs(1);
 
 /// Timeout after which a coordinator considers a silent agent lost.
-pub const AGENT_SILENT_MAX: Duration = Duration::from_secs(10);
+pub(crate) const AGENT_SILENT_MAX: Duration = Duration::from_secs(10);
 
 /// Timeout after which an agent exits with its children if the coordinator is silent. Longer than [`AGENT_SILENT_MAX`],
 /// so that the side that is still connected can report the failure.
-pub const COORDINATOR_SILENT_MAX: Duration = Duration::from_secs(15);
+pub(crate) const COORDINATOR_SILENT_MAX: Duration = Duration::from_secs(15);
 
 /// Message from the coordinator to an agent, one per line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "wish", rename_all = "kebab-case", deny_unknown_fields)]
-pub enum CoordinatorMessage {
+pub(crate) enum CoordinatorMessage {
     /// Request for the agent's time.
     Ping {
         /// Sending time in nanoseconds since the Unix epoch, by the coordinator's clock.
@@ -93,7 +93,7 @@ pub enum CoordinatorMessage {
 /// Message from an agent to the coordinator, one per line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "news", rename_all = "kebab-case")]
-pub enum AgentMessage {
+pub(crate) enum AgentMessage {
     /// First line: versions of the agent.
     Hello {
         /// Version of the program.

@@ -12,7 +12,7 @@ use crate::trace::TraceError;
 /// Reason why a comparison cannot begin, always an error of the caller. The message names the fix.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[allow(missing_docs, reason = "the messages describe the variants and their fields")]
-pub enum PlanError {
+pub(crate) enum PlanError {
     #[error("--topology auto has no physical links to match: choose another topology")]
     NoLinks,
     #[error("a comparison takes at most {max} nodes, not {nodes}: choose a smaller network")]
@@ -47,7 +47,7 @@ pub enum PlanError {
 
 /// Reason why a comparison ended early. No process remains.
 #[derive(Debug, Error)]
-pub enum CompareError {
+pub(crate) enum CompareError {
     /// The user pressed Ctrl-C.
     #[error("interrupted")]
     Interrupted,
@@ -63,7 +63,7 @@ pub enum CompareError {
 
 /// Reason why one run failed.
 #[derive(Debug, Error)]
-pub enum RunFailure {
+pub(crate) enum RunFailure {
     /// The processes failed, or the user interrupted them.
     #[error(transparent)]
     Cluster(#[from] ClusterError),

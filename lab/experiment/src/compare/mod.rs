@@ -35,14 +35,16 @@ mod tests;
 mod text;
 mod wires;
 
-pub use error::{CompareError, PlanError, ReadError, RunFailure};
+pub use error::ReadError;
+pub(crate) use error::{CompareError, PlanError};
 pub(crate) use plan::copies_per_broadcast;
-pub use plan::{Plan, Testbed};
-pub use result::{
-    Comparison, Effect, FILE_NAME, FORMAT_VERSION, Failure, Gain, Link, NetworkMap, Omission,
-    RowFigures, Setup, Totals,
-};
+pub(crate) use plan::{Plan, Testbed};
+pub use result::Effect;
+pub use result::FORMAT_VERSION;
+pub use result::NetworkMap;
+pub use result::{Comparison, FILE_NAME, Link, RowFigures};
+pub(crate) use result::{Failure, Gain, Setup};
 pub use row::{Row, Targets};
-pub use text::Finding;
 
-pub use crate::summary::estimate::{Difference, Estimate, Verdict};
+pub use crate::summary::estimate::Estimate;
+pub(crate) use crate::summary::estimate::{Difference, Verdict};

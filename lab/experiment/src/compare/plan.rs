@@ -42,7 +42,7 @@ pub(super) const KEY: &str = "mgossip";
 
 /// The user's description of a comparison, not yet checked.
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub(crate) struct Plan {
     /// Conditions that all rows share.
     pub setup: Setup,
     /// The physical network.
@@ -56,7 +56,7 @@ pub struct Plan {
 
 /// A checked [`Plan`] with the paths of its network, which all runs share.
 #[derive(Debug)]
-pub struct Testbed {
+pub(crate) struct Testbed {
     pub(super) setup: Setup,
     pub(super) rows: Vec<Row>,
     pub(super) relays_omitted: Option<Omission>,
@@ -73,7 +73,7 @@ impl Testbed {
     /// # Errors
     ///
     /// [`PlanError`], which names the flag to change.
-    pub fn new(plan: Plan) -> Result<Self, PlanError> {
+    pub(crate) fn new(plan: Plan) -> Result<Self, PlanError> {
         let Plan { setup, graph, link_delay, rows } = plan;
         check_setup(&setup, &graph)?;
         let network = with_delays(&graph, link_delay)?;
@@ -100,7 +100,7 @@ impl Testbed {
 
     /// Returns the number of runs of the whole comparison.
     #[must_use]
-    pub const fn runs(&self) -> u64 {
+    pub(crate) const fn runs(&self) -> u64 {
         self.rows.len() as u64 * self.setup.repeats as u64
     }
 

@@ -77,7 +77,7 @@ impl Row {
 
     /// Returns whether a node forwards a new broadcast at once, instead of waiting for its next tick.
     #[must_use]
-    pub const fn is_immediate(self) -> bool {
+    pub(crate) const fn is_immediate(self) -> bool {
         !matches!(self, Self::MembersTicks | Self::OverlayTicks | Self::NeighboursTicks)
     }
 

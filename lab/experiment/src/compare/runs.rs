@@ -29,7 +29,7 @@ impl Testbed {
     /// # Errors
     ///
     /// [`CompareError`] if a run fails or the user interrupts.
-    pub fn compare(
+    pub(crate) fn compare(
         &self,
         program: &Path,
         progress: &(dyn Fn() + Sync),

@@ -4,6 +4,7 @@ use core::time::Duration;
 use std::path::Path;
 
 use super::plan::RunSpec;
+use super::result::Omission;
 use super::*;
 use crate::metrics::Runtime;
 use crate::summary::estimate::Better;

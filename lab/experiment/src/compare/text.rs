@@ -167,7 +167,7 @@ impl Comparison {
 
     /// Returns a paragraph that explains the columns and the uncertainties.
     #[must_use]
-    pub fn legend(&self) -> String {
+    pub(crate) fn legend(&self) -> String {
         let time = match self.has_reached_all() {
             true => "all live nodes have it",
             false => "the last of the reached nodes has it",

@@ -18,11 +18,11 @@ use crate::summary::Statistics;
 use world::{CandidateCluster, RunObservation};
 
 /// Maximum number of members.
-pub const MEMBERS_MAX: usize = 99;
+pub(crate) const MEMBERS_MAX: usize = 99;
 
 /// Options of a comparison.
 #[derive(Clone, Debug)]
-pub struct ElectionPlan {
+pub(crate) struct ElectionPlan {
     /// Algorithms to compare.
     pub algorithms: Vec<Algorithm>,
     /// Number of members, 3 to [`MEMBERS_MAX`].
@@ -83,7 +83,7 @@ impl ScriptedEvent {
 
 /// Results of a comparison.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct ElectionResults {
+pub(crate) struct ElectionResults {
     /// Number of members.
     pub members: usize,
     /// Whether algorithms without agreement knew the number of members.
@@ -100,7 +100,7 @@ pub struct ElectionResults {
 
 /// Results of one algorithm.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct AlgorithmResult {
+pub(crate) struct AlgorithmResult {
     /// Name of the algorithm.
     pub algorithm: &'static str,
     /// Whether a majority agrees on the leader. Otherwise the leader is a hint.
@@ -124,7 +124,7 @@ pub struct AlgorithmResult {
 }
 
 /// Runs the comparison. Calls `progress` before each run, which may stop the comparison; the result is then `None`.
-pub fn run(
+pub(crate) fn run(
     plan: &ElectionPlan,
     mut progress: impl FnMut(&str) -> ControlFlow<()>,
 ) -> Option<ElectionResults> {
@@ -190,7 +190,7 @@ impl ElectionResults {
     /// Draws the number of leaders over time in the first run of each algorithm, as SVG.
     #[must_use]
     #[allow(clippy::cast_precision_loss, reason = "seconds of a figure")]
-    pub fn to_svg(&self) -> String {
+    pub(crate) fn to_svg(&self) -> String {
         let bands = self.rows.iter().map(|row| Band {
             name: row.algorithm,
             leaders: row.course.iter().map(|&(ms, leaders)| (ms as f64 / 1e3, leaders)).collect(),

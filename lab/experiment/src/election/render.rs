@@ -27,7 +27,7 @@ of half a minute.
 impl ElectionResults {
     /// Formats the results as a table for a terminal of the given width. Ends with a line feed.
     #[must_use]
-    pub fn to_table_within(&self, width: usize) -> String {
+    pub(crate) fn to_table_within(&self, width: usize) -> String {
         let Self { rows, members, runs, seed, is_size_known, .. } = self;
         let known = if *is_size_known { ", whose number all know" } else { "" };
         let about = format!("{members} members{known}, {runs} runs of each, seed {seed}.");

@@ -131,7 +131,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// Sends a command to all processes.
-    pub fn order_all(&mut self, order: &NodeCommand) {
+    pub(crate) fn order_all(&mut self, order: &NodeCommand) {
         for index in 0..self.size {
             self.order(index, order);
         }

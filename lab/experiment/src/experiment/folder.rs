@@ -30,7 +30,7 @@ const FLOODS_LEN_MAX: u64 = 16 << 20;
 /// # Errors
 ///
 /// [`ExperimentError`] if files are missing or invalid.
-pub fn report_again(dir: &Path) -> Result<Results, ExperimentError> {
+pub(crate) fn report_again(dir: &Path) -> Result<Results, ExperimentError> {
     let RunFolders { dirs: mut run_dirs, copies } = runs(dir)?;
     for (copy, original) in copies {
         tell(format!("{copy} is a copy of {original}, and is left out"));
@@ -281,7 +281,7 @@ pub(crate) fn read_graph(out: &Path, run: &Run) -> Result<Graph, ExperimentError
 /// # Errors
 ///
 /// [`FileError`] that names the flag.
-pub fn create(dir: &Path) -> Result<(), FileError> {
+pub(crate) fn create(dir: &Path) -> Result<(), FileError> {
     fs::create_dir_all(dir).map_err(|error| uncreated(dir, &error))
 }
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 /// Default command to start an agent. OpenSSH authenticates both sides.
-pub const LAUNCHER_DEFAULT: &str = "ssh {host} kv-demo agent";
+pub(crate) const LAUNCHER_DEFAULT: &str = "ssh {host} kv-demo agent";
 
 /// Placeholder for the host's name in a launcher.
 const PLACEHOLDER: &str = "{host}";

@@ -17,7 +17,7 @@ const ORDER_TAKES: Duration = Duration::from_secs(5);
 static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
 /// Exit code after an interrupt, as usual in shells.
-pub const EXIT_INTERRUPTED: u8 = 130;
+pub(crate) const EXIT_INTERRUPTED: u8 = 130;
 
 /// Installs the handler. The first interrupt ends the experiment in order. A second interrupt, or a timeout, ends the
 /// process at once, and its children exit when their input is closed.
@@ -25,7 +25,7 @@ pub const EXIT_INTERRUPTED: u8 = 130;
 /// # Errors
 ///
 /// Error of the operating system if the handler is refused.
-pub fn catch_interrupts() -> io::Result<()> {
+pub(crate) fn catch_interrupts() -> io::Result<()> {
     signals::on_stop(|stop| {
         if stop == Stop::AtOnce {
             signals::exit_interrupted();
@@ -44,6 +44,6 @@ pub fn catch_interrupts() -> io::Result<()> {
 
 /// Returns whether the user has interrupted.
 #[must_use]
-pub fn is_interrupted() -> bool {
+pub(crate) fn is_interrupted() -> bool {
     INTERRUPTED.load(Ordering::SeqCst)
 }

@@ -27,20 +27,20 @@ use std::sync::Arc;
 
 use indicatif::ProgressBar;
 
-pub use crate::conditions::{
-    BadChurn, BadKill, Churn, Conditions, Kill, KillError, MESSAGES_MAX, RATE_MAX,
-};
-pub use crate::quantities::{Bandwidth, OptionError, Payload};
-pub use crate::world::{BadDelay, Delay, WorldPlan};
-pub use agent_link::{HostError, HostTrouble};
-pub use agent_pool::AgentPool;
-pub use cluster::{Cluster, ProcessHosts};
-pub use cluster_error::{ClusterError, FileError};
+pub use crate::conditions::Conditions;
+pub(crate) use crate::conditions::{Churn, Kill, MESSAGES_MAX, RATE_MAX};
+pub use crate::quantities::OptionError;
+pub(crate) use crate::quantities::{Bandwidth, Payload};
+pub use crate::world::{Delay, WorldPlan};
+pub use cluster::Cluster;
+pub(crate) use cluster::ProcessHosts;
+pub use cluster_error::ClusterError;
+pub(crate) use cluster_error::FileError;
 pub use error::ExperimentError;
-pub use folder::{create, report_again};
+pub(crate) use folder::{create, report_again};
 pub(crate) use folder::{read_graph, runs};
-pub use hosts::{HostSpec, HostsError, HostsPlan, LAUNCHER_DEFAULT};
-pub use interrupt::{EXIT_INTERRUPTED, catch_interrupts, is_interrupted};
+pub(crate) use hosts::{HostSpec, HostsPlan, LAUNCHER_DEFAULT};
+pub(crate) use interrupt::{EXIT_INTERRUPTED, catch_interrupts, is_interrupted};
 pub use options::{Continue, Options, Place};
 pub use run::{Keep, Start};
 

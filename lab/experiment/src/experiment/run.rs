@@ -23,7 +23,7 @@ use crate::topology::Graph;
 use crate::trace::{self, Event, Trace, TraceError, TraceFormat};
 use crate::world::{Delay, WorldPlan};
 
-pub use crate::quantities::KEY_AND_VALUE;
+pub(crate) use crate::quantities::KEY_AND_VALUE;
 
 /// Maximum length of a settings or results file, in bytes.
 const JSON_LEN_MAX: u64 = 1 << 30;
@@ -148,7 +148,7 @@ impl RunError {
 
     /// Returns whether a host was lost, together with its traces.
     #[must_use]
-    pub const fn is_lost_host(&self) -> bool {
+    pub(crate) const fn is_lost_host(&self) -> bool {
         matches!(self, Self::Cluster(ClusterError::Host(_)))
     }
 }
@@ -182,7 +182,7 @@ pub enum Stage {
 /// # Errors
 ///
 /// [`RunError`] if files are missing or invalid.
-pub fn measure_again(dir: &Path, graph: &Graph) -> Result<Vec<RunFigures>, RunError> {
+pub(crate) fn measure_again(dir: &Path, graph: &Graph) -> Result<Vec<RunFigures>, RunError> {
     let file = read_run_file(dir)?;
     measure(dir, &file, graph, &read_copies(dir, &file)?)
 }
@@ -244,7 +244,7 @@ pub fn scene<'a>(file: &'a RunFile, graph: Option<&'a Graph>) -> Scene<'a> {
 /// # Errors
 ///
 /// [`RunError::Trace`] for invalid traces. Missing and empty traces are skipped.
-pub fn read_traces(
+pub(crate) fn read_traces(
     dir: &Path,
     file: &RunFile,
     is_wanted: impl Fn(&Event) -> bool,
@@ -272,7 +272,7 @@ pub fn read_traces(
 /// # Errors
 ///
 /// [`RunError::File`] if the file is missing or invalid.
-pub fn read_run_file(dir: &Path) -> Result<RunFile, RunError> {
+pub(crate) fn read_run_file(dir: &Path) -> Result<RunFile, RunError> {
     Ok(read_json(&run_file_path(dir))?)
 }
 

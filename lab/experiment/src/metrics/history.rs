@@ -11,7 +11,7 @@ use crate::trace::{Saying, Trace, Why};
 /// Events of one rumour. Nodes are given by the index of their trace. Times are in nanoseconds since the creation, and
 /// 0 for events that clock skew puts before the creation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct History {
+pub(crate) struct History {
     /// Names of the nodes.
     pub names: Vec<String>,
     /// Node that created the rumour.
@@ -28,7 +28,7 @@ pub struct History {
 
 /// A datagram that carried the rumour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SentDatagram {
+pub(crate) struct SentDatagram {
     /// Sending time.
     pub t_ns: u64,
     /// Sending node.
@@ -43,7 +43,7 @@ pub struct SentDatagram {
 
 /// A control message about the rumour, or about a link while the rumour was the latest one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ControlMessage {
+pub(crate) struct ControlMessage {
     /// Sending time.
     pub t_ns: u64,
     /// Sending node.
@@ -56,7 +56,7 @@ pub struct ControlMessage {
 
 /// Outage of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NodeOutage {
+pub(crate) struct NodeOutage {
     /// Index of the node in the plan, whether or not there is a trace.
     pub place: usize,
     /// Start, in nanoseconds since the creation. Negative if earlier.
@@ -70,7 +70,7 @@ pub struct NodeOutage {
 /// # Errors
 ///
 /// As [`measure_all`](super::measure_all).
-pub fn history_of(
+pub(crate) fn history_of(
     run: &Run,
     scene: &Scene<'_>,
     traces: &[Trace],

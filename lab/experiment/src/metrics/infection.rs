@@ -8,7 +8,7 @@ use super::{Creation, NS_PER_MS, Run, after, as_ms};
 
 /// First receipt of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Receipt {
+pub(crate) struct Receipt {
     /// Time of receipt, in nanoseconds since the creation.
     pub t_ns: u64,
     /// Receiving node.

@@ -42,11 +42,13 @@ use crate::topology::Topology;
 use crate::trace::{RumorTag, Trace, TraceFormat};
 
 pub use delivery::Delivery;
-pub use history::{ControlMessage, History, NodeOutage, SentDatagram, history_of};
-pub use hosts::HostClock;
+#[cfg(test)]
+pub(crate) use history::ControlMessage;
+pub(crate) use history::{History, NodeOutage, SentDatagram, history_of};
+pub(crate) use hosts::HostClock;
 pub(crate) use hosts::{HostCopies, copies_between_hosts, copies_between_quarters};
-pub use infection::Receipt;
-pub use scene::{Outage, Scene};
+pub(crate) use infection::Receipt;
+pub(crate) use scene::{Outage, Scene};
 pub use window::window_ms;
 
 use copies::Load;

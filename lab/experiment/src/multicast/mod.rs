@@ -20,12 +20,12 @@ use crate::summary::Statistics;
 use world::Group;
 
 /// Maximum number of members.
-pub const MEMBERS_MAX: usize = 512;
+pub(crate) const MEMBERS_MAX: usize = 512;
 /// Maximum number of members for total order by timestamps. Every member reacts to each message, so larger groups would
 /// take hours to simulate.
 const STAMPS_MAX: usize = 16;
 /// Number of delivery orders.
-pub const ORDERS: usize = Order::ALL.len();
+pub(crate) const ORDERS: usize = Order::ALL.len();
 /// Maximum number of sending members.
 const SENDERS: usize = 4;
 /// Length of a message, in bytes.
@@ -35,7 +35,7 @@ const PHASE: Duration = Duration::from_secs(10);
 
 /// Options of a comparison.
 #[derive(Clone, Debug)]
-pub struct MulticastPlan {
+pub(crate) struct MulticastPlan {
     /// Group sizes, each 2 to [`MEMBERS_MAX`].
     pub members: Vec<usize>,
     /// Shares of lost datagrams.
@@ -48,7 +48,7 @@ pub struct MulticastPlan {
 
 /// Results of a comparison.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct MulticastResults {
+pub(crate) struct MulticastResults {
     /// Seed of all randomness.
     pub seed: u64,
     /// Messages per second of all senders together.
@@ -63,7 +63,7 @@ pub struct MulticastResults {
 
 /// Results of one delivery order in one group.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct OrderResult {
+pub(crate) struct OrderResult {
     /// Number of members.
     pub members: usize,
     /// Share of lost datagrams, in percent.
@@ -91,7 +91,7 @@ pub struct OrderResult {
 /// # Panics
 ///
 /// Panics if the plan exceeds a limit of this module.
-pub fn run(
+pub(crate) fn run(
     plan: &MulticastPlan,
     mut progress: impl FnMut(&str) -> ControlFlow<()>,
 ) -> Option<MulticastResults> {
@@ -157,7 +157,7 @@ fn percentile(mut values: Vec<f64>, share: f64) -> Option<f64> {
 impl MulticastResults {
     /// Number of messages that did not reach all members.
     #[must_use]
-    pub fn missing(&self) -> usize {
+    pub(crate) fn missing(&self) -> usize {
         self.rows.iter().map(|row| row.missing).sum()
     }
 
@@ -166,7 +166,7 @@ impl MulticastResults {
     /// # Errors
     ///
     /// [`PlotError`], only through a bug.
-    pub fn to_svg(&self) -> Result<String, PlotError> {
+    pub(crate) fn to_svg(&self) -> Result<String, PlotError> {
         let loss = self.rows.iter().map(|row| row.loss_percent).fold(0.0, f64::max);
         let rows = self.rows.iter().filter(|row| row.loss_percent >= loss);
         let points = rows.filter_map(|row| {

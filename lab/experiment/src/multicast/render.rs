@@ -27,7 +27,7 @@ if there are any: those that did not come to all within a minute.
 impl MulticastResults {
     /// Formats the results as a table for a terminal of the given width. Ends with a line feed.
     #[must_use]
-    pub fn to_table_within(&self, width: usize) -> String {
+    pub(crate) fn to_table_within(&self, width: usize) -> String {
         let mut sheet = Sheet { keys: 3, ..sheet(&COLUMNS, &self.rows) };
         sheet.drop_normal();
         let Self { seed, rate, message_bytes, delay_ms: (least, most), .. } = self;

@@ -8,7 +8,7 @@
 //! limited, and the page says what was left out.
 
 mod below;
-pub mod comparison;
+pub(crate) mod comparison;
 mod document;
 mod film;
 mod plots;
@@ -29,22 +29,22 @@ use crate::summary::{GroupSummary, median_run};
 use crate::topology::{Graph, Topology};
 use crate::world::Delay;
 
-pub use write::write_page;
+pub(crate) use write::write_page;
 
 /// The interactive page, as built by `lab/play/build`.
-pub const PLAY: &str = include_str!("../../../play/play.html");
+pub(crate) const PLAY: &str = include_str!("../../../play/play.html");
 
 /// Maximum number of nodes in a drawn network. More could not be distinguished on a screen. Larger networks appear in
 /// the table only.
-pub const NODES_MAX: u32 = 1_024;
+pub(crate) const NODES_MAX: u32 = 1_024;
 
 /// Maximum number of nodes of all drawn runs, in the order of the table. Limits the size of the page, as does
 /// [`FLIGHTS_MAX`].
-pub const NODES_TOTAL_MAX: u32 = 16_384;
+pub(crate) const NODES_TOTAL_MAX: u32 = 16_384;
 
 /// Maximum number of drawn datagrams, shared evenly by the runs. Datagrams that infected a node are always drawn, and
 /// count; the rest goes to the earliest ones.
-pub const FLIGHTS_MAX: usize = 30_000;
+pub(crate) const FLIGHTS_MAX: usize = 30_000;
 
 /// Placeholders of the page for recorded runs and for the part below.
 const DATA: &str = "id=\"data\">null<";
@@ -52,7 +52,7 @@ const BELOW: &str = "<!-- below -->";
 
 /// A run to replay, with its events.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Shown<'a> {
+pub(crate) struct Shown<'a> {
     /// Results of the run.
     pub figures: &'a RunFigures,
     /// Events of the run.
@@ -63,7 +63,7 @@ pub struct Shown<'a> {
 
 /// Selects the runs that the page of `results` replays, in the order of the table.
 #[must_use]
-pub fn runs_to_show(results: &Results) -> Vec<&RunFigures> {
+pub(crate) fn runs_to_show(results: &Results) -> Vec<&RunFigures> {
     let mut nodes_left = NODES_TOTAL_MAX;
     let groups = sections(results).into_iter().flat_map(|section| section.groups);
     let mut runs = Vec::new();
@@ -78,7 +78,7 @@ pub fn runs_to_show(results: &Results) -> Vec<&RunFigures> {
 
 /// Returns whether `figures` belong to `run`.
 #[must_use]
-pub fn is_of(figures: &RunFigures, run: &Run) -> bool {
+pub(crate) fn is_of(figures: &RunFigures, run: &Run) -> bool {
     let Run { topology, dim, nodes, mode, overlay, repeat, runtime, preset, .. } = *run;
     let of_figures = (figures.topology, figures.dim, figures.nodes, figures.mode, figures.overlay);
     of_figures == (topology, dim, nodes, mode, overlay)
@@ -87,7 +87,7 @@ pub fn is_of(figures: &RunFigures, run: &Run) -> bool {
 
 /// Renders the page. Groups of `results` without a run in `shown` appear in the table only.
 #[must_use]
-pub fn render(results: &Results, shown: &[Shown<'_>]) -> String {
+pub(crate) fn render(results: &Results, shown: &[Shown<'_>]) -> String {
     let sections = sections(results);
     let networks =
         sections.iter().filter_map(|section| RecordedNetwork::of(section, results, shown));

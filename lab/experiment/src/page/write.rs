@@ -14,7 +14,11 @@ use crate::topology::Graph;
 /// # Errors
 ///
 /// [`ExperimentError`]. An existing page is not changed in this case.
-pub fn write_page(out: &Path, results: &Results, file: &Path) -> Result<(), ExperimentError> {
+pub(crate) fn write_page(
+    out: &Path,
+    results: &Results,
+    file: &Path,
+) -> Result<(), ExperimentError> {
     let runs = runs(out)?
         .dirs
         .into_iter()

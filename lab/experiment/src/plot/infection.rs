@@ -25,7 +25,7 @@ const DECADES_MAX: i32 = 6;
 /// # Errors
 ///
 /// [`PlotError::NoRuns`] and [`PlotError::SeveralNetworks`].
-pub fn infection_curves(runs: &[RunFigures], axis: TimeAxis) -> Result<String, PlotError> {
+pub(crate) fn infection_curves(runs: &[RunFigures], axis: TimeAxis) -> Result<String, PlotError> {
     let network = PlottedNetwork::of_all(runs)?;
     let curves: Vec<Curve> =
         Mode::ALL.into_iter().filter_map(|mode| Curve::of_median_run(runs, mode)).collect();

@@ -50,7 +50,7 @@ const KINDS: [Kind; 3] = [
 /// # Errors
 ///
 /// [`PlotError::NoRuns`] and [`PlotError::SeveralNetworks`].
-pub fn load_bars(groups: &[GroupSummary]) -> Result<String, PlotError> {
+pub(crate) fn load_bars(groups: &[GroupSummary]) -> Result<String, PlotError> {
     let network = PlottedNetwork::of_all(groups)?;
     let mut groups: Vec<&GroupSummary> = groups.iter().collect();
     groups.sort_by_key(|group| (group.mode, group.overlay));

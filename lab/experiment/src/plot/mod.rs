@@ -17,15 +17,15 @@ use crate::report::Results;
 use crate::summary::GroupSummary;
 use crate::topology::{self, Topology};
 
-pub use infection::infection_curves;
+pub(crate) use infection::infection_curves;
 pub(crate) use leaders::{Band, leader_bands};
-pub use load::load_bars;
+pub(crate) use load::load_bars;
 pub(crate) use orders::{OrderPoint, order_curves};
 pub(crate) use sizes::size_curves;
 
 /// Scale of the time axis of [`infection_curves`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub enum TimeAxis {
+pub(crate) enum TimeAxis {
     /// [`Log`](Self::Log) if the convergence times of the modes differ by more than a factor of [`SPREAD_LINEAR_MAX`],
     /// otherwise [`Linear`](Self::Linear).
     #[default]
@@ -37,11 +37,11 @@ pub enum TimeAxis {
 }
 
 /// Maximum ratio between the slowest and the fastest mode for a linear axis.
-pub const SPREAD_LINEAR_MAX: f64 = 20.0;
+pub(crate) const SPREAD_LINEAR_MAX: f64 = 20.0;
 
 /// A plot with its file name.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Drawing {
+pub(crate) struct Drawing {
     /// File name, for example `infection-hypercube-4-udp-lan.svg`.
     pub file_name: String,
     /// SVG text.
@@ -69,7 +69,7 @@ pub enum PlotError {
 /// # Errors
 ///
 /// [`PlotError::NoRuns`]. Other variants indicate a bug.
-pub fn draw(results: &Results, axis: TimeAxis) -> Result<Vec<Drawing>, PlotError> {
+pub(crate) fn draw(results: &Results, axis: TimeAxis) -> Result<Vec<Drawing>, PlotError> {
     let mut networks: Vec<PlottedNetwork> =
         results.summary.iter().map(PlottedNetwork::from).collect();
     networks.sort_unstable();

@@ -22,7 +22,7 @@ pub(super) const RMR: [Printed; 4] =
 
 /// Cost of one message in cycle 100.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub struct PublishedCost {
+pub(crate) struct PublishedCost {
     /// Variant of the protocol, with a single sender.
     pub variant: &'static str,
     /// Number of payloads.
@@ -51,7 +51,7 @@ pub(super) const COSTS: [PublishedCost; 2] = [
 
 /// Effect of crashes, read from figures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub struct Reliability {
+pub(crate) struct Reliability {
     /// Share of live nodes reached by the first message, in percent, with a single sender.
     pub one_sender: Printed,
     /// Shares of other variants, where different.
@@ -65,7 +65,7 @@ pub struct Reliability {
 impl Reliability {
     /// Published figures for this share of crashes, in percent.
     #[must_use]
-    pub fn of(percent: u32) -> Option<Self> {
+    pub(crate) fn of(percent: u32) -> Option<Self> {
         let row = |one_sender, rmr| Self { one_sender, others: &[], rmr, heals: "1" };
         let whole = Printed("100");
         Some(match percent {
@@ -83,7 +83,7 @@ impl Reliability {
 
 /// Comparison of a broadcast with a published variant.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub struct PublishedComparison {
+pub(crate) struct PublishedComparison {
     /// Published costs.
     pub published: PublishedCost,
     /// Number of payloads here.

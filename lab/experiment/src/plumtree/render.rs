@@ -84,7 +84,7 @@ it was.
 impl PlumtreeResults {
     /// Formats the results as tables for a terminal of the given width. Ends with a line feed.
     #[must_use]
-    pub fn to_table_within(&self, width: usize) -> String {
+    pub(crate) fn to_table_within(&self, width: usize) -> String {
         let Self { nodes, cycles, beside, deaths } = self;
         let title =
             format!("{nodes} nodes with five neighbours each, one sender, a hop is a millisecond");

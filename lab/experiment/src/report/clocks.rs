@@ -7,7 +7,7 @@ use crate::topology;
 
 /// Clock offset of the host that runs node `index`, in nanoseconds.
 #[must_use]
-pub fn offset_of(hosts: &[HostClock], index: usize) -> i64 {
+pub(crate) fn offset_of(hosts: &[HostClock], index: usize) -> i64 {
     let mut nodes = 0;
     let host = hosts.iter().find(|host| {
         nodes += host.nodes as usize;
@@ -18,7 +18,7 @@ pub fn offset_of(hosts: &[HostClock], index: usize) -> i64 {
 
 /// Selects the measurement with the largest error for each host, in the order of first appearance.
 #[must_use]
-pub fn worst(readings: impl IntoIterator<Item = HostClock>) -> Vec<HostClock> {
+pub(crate) fn worst(readings: impl IntoIterator<Item = HostClock>) -> Vec<HostClock> {
     let mut worst: Vec<HostClock> = Vec::new();
     for reading in readings {
         match worst.iter_mut().find(|known| known.host == reading.host) {

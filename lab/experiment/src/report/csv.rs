@@ -17,7 +17,7 @@ impl Results {
     /// The columns are the fields of [`RunFigures`](crate::metrics::RunFigures), except `receipts_ms`, which only the
     /// JSON contains.
     #[must_use]
-    pub fn to_csv(&self) -> String {
+    pub(crate) fn to_csv(&self) -> String {
         let mut text = String::new();
         for run in &self.runs {
             let json = serde_json::to_string(run);

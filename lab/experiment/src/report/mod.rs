@@ -43,9 +43,9 @@ pub(crate) use sentences::Answer;
 pub(crate) use setup::{QuarterCopies, Setup};
 pub(crate) use short::{range, short};
 
-pub use crate::metrics::HostClock;
-pub use crate::summary::summarise;
-pub use clocks::{offset_of, worst};
+pub(crate) use crate::metrics::HostClock;
+pub(crate) use crate::summary::summarise;
+pub(crate) use clocks::{offset_of, worst};
 
 /// Maximum length of a results file, in bytes.
 const RESULTS_LEN_MAX: u64 = 1 << 30;

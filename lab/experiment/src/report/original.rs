@@ -342,7 +342,8 @@ impl MessageFigures {
 
 /// Formats the results as a table for a terminal of the given width.
 #[must_use]
-pub fn to_table(runs: &[OriginalRun], width: usize) -> String {
+#[cfg(test)]
+fn to_table(runs: &[OriginalRun], width: usize) -> String {
     let message = |run: &OriginalRun| MessageFigures {
         run: run.clone(),
         copies_in_window: None,

@@ -90,7 +90,7 @@ impl Results {
     /// Formats the summary for a terminal of the given width: sentences, tables, and notes. On narrow terminals, tables
     /// are split. Ends with a line feed.
     #[must_use]
-    pub fn to_table_within(&self, width: usize) -> String {
+    pub(crate) fn to_table_within(&self, width: usize) -> String {
         if self.setup.is_suite {
             return super::suite::to_text(self, width);
         }

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::metrics::{Overlay, RunFigures, Runtime, rounded};
 use crate::topology::Topology;
 
-pub use delivery::DeliverySummary;
+pub(crate) use delivery::DeliverySummary;
 pub use statistics::Statistics;
 
 /// Summary of the runs of one configuration. Serialised with these names, in this order.
@@ -137,7 +137,7 @@ fn key(run: &RunFigures) -> impl Ord + use<> {
 impl GroupSummary {
     /// Returns whether a run or message belongs to this group.
     #[must_use]
-    pub fn sums_up(&self, run: &RunFigures) -> bool {
+    pub(crate) fn sums_up(&self, run: &RunFigures) -> bool {
         let here = (self.topology, self.dim, self.nodes, self.mode);
         here == (run.topology, run.dim, run.nodes, run.mode)
             && (self.overlay, self.runtime, self.preset) == (run.overlay, run.runtime, run.preset)

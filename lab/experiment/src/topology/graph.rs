@@ -206,7 +206,7 @@ impl Graph {
 
     /// Minimum time from one node to each other one, along links between live nodes. `None` for unreachable nodes.
     #[must_use]
-    pub fn times_from(
+    pub(crate) fn times_from(
         &self,
         origin: usize,
         delay: impl Fn(usize, usize) -> Duration,
@@ -227,7 +227,11 @@ impl Graph {
 
     /// Duration of a flood from `origin` along all links: the longest of the shortest paths.
     #[must_use]
-    pub fn flood_time(&self, origin: usize, delay: impl Fn(usize, usize) -> Duration) -> Duration {
+    pub(crate) fn flood_time(
+        &self,
+        origin: usize,
+        delay: impl Fn(usize, usize) -> Duration,
+    ) -> Duration {
         let times = self.times_from(origin, delay, |_| true);
         times.into_iter().flatten().max().unwrap_or_default()
     }

@@ -29,15 +29,17 @@ use core::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-pub use file::{
-    EdgeListError, EdgeListProblem, Fit, ParsedNetwork, Parts, delay_names, to_edge_list,
-};
-pub use graph::{Cut, Graph, GraphError};
-pub use name::{GraphName, tell_apart};
-pub use plan::{NodePlan, Plan, PlanError, Ports, host_of};
-pub use round_trips::{RoundTrips, RoundTripsError};
-pub use source::{Source, SourceError};
-pub use write::{to_ini, to_toml};
+pub use file::EdgeListError;
+pub(crate) use file::delay_names;
+pub use file::{Fit, ParsedNetwork, Parts, to_edge_list};
+pub use graph::GraphError;
+pub use graph::{Cut, Graph};
+pub(crate) use name::{GraphName, tell_apart};
+pub(crate) use plan::{NodePlan, Plan, Ports, host_of};
+pub(crate) use round_trips::{RoundTrips, RoundTripsError};
+pub use source::Source;
+pub use source::SourceError;
+pub(crate) use write::{to_ini, to_toml};
 
 /// Maximum dimension: 65 536 nodes.
 ///
@@ -50,7 +52,7 @@ pub const NODES_MAX: usize = 1 << DIM_MAX;
 
 /// Default number of links per node in a random regular graph: the smallest for which Plumtree's published failure
 /// curves were measured.
-pub const DEGREE_DEFAULT: u32 = 5;
+pub(crate) const DEGREE_DEFAULT: u32 = 5;
 
 /// Maximum number of links per node, as supported by the core.
 pub const DEGREE_MAX: usize = rumormill::NEIGHBORS_MAX;
@@ -100,7 +102,7 @@ impl Topology {
 
     /// Returns whether the links depend on a seed or a file, and therefore have to be stored with the results.
     #[must_use]
-    pub const fn is_singular(self) -> bool {
+    pub(crate) const fn is_singular(self) -> bool {
         matches!(self, Self::RandomRegular(_) | Self::Geometric | Self::File(_))
     }
 
@@ -112,7 +114,7 @@ impl Topology {
 
     /// Returns whether the links depend on a seed.
     #[must_use]
-    pub const fn is_drawn(self) -> bool {
+    pub(crate) const fn is_drawn(self) -> bool {
         matches!(self, Self::RandomRegular(_) | Self::Geometric)
     }
 }
@@ -203,7 +205,7 @@ pub fn title(topology: Topology, nodes: usize) -> String {
 
 /// Short title of a graph: `hypercube 3`, or `ring of 8`.
 #[must_use]
-pub fn short_title(topology: Topology, nodes: usize) -> String {
+pub(crate) fn short_title(topology: Topology, nodes: usize) -> String {
     match dimension(topology, nodes) {
         Some(dim) => format!("{topology} {dim}"),
         None => format!("{topology} of {nodes}"),

@@ -57,7 +57,7 @@ impl fmt::Display for GraphName {
 }
 
 /// Numbers graphs with equal names: `a/links.txt` and `b/links.txt` become `links` and `links-2`.
-pub fn tell_apart(graphs: &mut [Graph]) {
+pub(crate) fn tell_apart(graphs: &mut [Graph]) {
     for index in 1..graphs.len() {
         let Topology::File(name) = graphs[index].topology() else { continue };
         let is_taken = |topology: Topology| {

@@ -14,7 +14,7 @@ const HTTP_PORT_DEFAULT: u16 = 30_500;
 
 /// Placement of all nodes of an experiment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Plan {
+pub(crate) struct Plan {
     /// Topology of the graph.
     pub topology: Topology,
     /// Nodes in the order of their index.
@@ -23,7 +23,7 @@ pub struct Plan {
 
 /// Configuration of one node in a [`Plan`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NodePlan {
+pub(crate) struct NodePlan {
     /// Name: `Node1`, `Node2`, … as in the original, or the name from the topology file.
     pub name: String,
     /// Listening address for gossip over UDP and TCP. With a single host or on loopback this is the host's address,
@@ -44,7 +44,7 @@ pub struct NodePlan {
 /// Defaults are 30000 for gossip and 30500 for HTTP, as in the original. If the blocks would overlap, the default one
 /// moves behind the other.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Ports {
+pub(crate) struct Ports {
     /// First gossip port.
     pub gossip: Option<u16>,
     /// First HTTP port.
@@ -53,7 +53,7 @@ pub struct Ports {
 
 /// Reason why a plan does not exist, always an error of the caller. Nothing was written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum PlanError {
+pub(crate) enum PlanError {
     /// The graph does not exist.
     #[error(transparent)]
     Graph(#[from] GraphError),
@@ -124,22 +124,13 @@ pub enum PlanError {
 }
 
 impl Plan {
-    /// Places a topology of dimension `dim`, generated with the seed 0, on `hosts`. Nodes are assigned in contiguous
-    /// blocks: of N nodes, node i runs on host ⌊i·H/N⌋ of H.
-    ///
-    /// ```
-    /// use kv_lab::topology::{Plan, Ports, Topology};
-    ///
-    /// let hosts = ["10.0.0.1".parse().unwrap(), "10.0.0.2".parse().unwrap()];
-    /// let plan = Plan::new(Topology::Ring, 2, &hosts, Ports::default()).unwrap();
-    /// assert_eq!(plan.nodes[2].name, "Node3");
-    /// assert_eq!(plan.nodes[2].advertise.to_string(), "10.0.0.2:30000");
-    /// ```
+    /// Places a topology of dimension `dim`, generated with the seed 0, on `hosts`.
     ///
     /// # Errors
     ///
     /// [`PlanError`] for invalid dimensions, hosts or ports.
-    pub fn new(
+    #[cfg(test)]
+    pub(crate) fn new(
         topology: Topology,
         dim: u32,
         hosts: &[IpAddr],
@@ -148,12 +139,12 @@ impl Plan {
         Self::of(&Graph::of_dim(topology, dim, 0)?, hosts, ports)
     }
 
-    /// Places a graph on hosts.
+    /// Places a graph on hosts, in contiguous blocks: of N nodes, node i runs on host ⌊i·H/N⌋ of H.
     ///
     /// # Errors
     ///
     /// [`PlanError`] for invalid hosts or ports.
-    pub fn of(graph: &Graph, hosts: &[IpAddr], ports: Ports) -> Result<Self, PlanError> {
+    pub(crate) fn of(graph: &Graph, hosts: &[IpAddr], ports: Ports) -> Result<Self, PlanError> {
         let nodes = graph.nodes();
         check_hosts(hosts, nodes)?;
         let (gossip_port, http_port) = first_ports(ports, block_size(nodes, hosts.len()))?;
@@ -198,7 +189,7 @@ fn bind_ip(host: IpAddr, hosts: usize) -> IpAddr {
 ///
 /// Panics if `nodes` is 0.
 #[must_use]
-pub const fn host_of(index: usize, nodes: usize, hosts: usize) -> usize {
+pub(crate) const fn host_of(index: usize, nodes: usize, hosts: usize) -> usize {
     index * hosts / nodes
 }
 

@@ -78,7 +78,7 @@ impl Source {
 
     /// Returns whether the links depend on a seed.
     #[must_use]
-    pub const fn is_drawn(&self) -> bool {
+    pub(crate) const fn is_drawn(&self) -> bool {
         match self {
             Self::Rule(topology) => topology.is_drawn(),
             Self::File(_) => false,

@@ -11,13 +11,13 @@ use super::{NodePlan, Plan, title};
 ///
 /// Node1 has itself as seed, as in the original.
 #[must_use]
-pub fn to_ini(plan: &Plan) -> String {
+pub(crate) fn to_ini(plan: &Plan) -> String {
     collect(|out| plan.nodes.iter().try_for_each(|node| write_ini_section(out, node)))
 }
 
 /// Formats the plan as TOML, with a table `[nodes.NAME]` per node as documented in [`kv_config`].
 #[must_use]
-pub fn to_toml(plan: &Plan) -> String {
+pub(crate) fn to_toml(plan: &Plan) -> String {
     collect(|out| {
         let Plan { topology, nodes } = plan;
         writeln!(out, "# A {}.", title(*topology, nodes.len()))?;

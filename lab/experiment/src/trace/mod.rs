@@ -28,9 +28,12 @@ use clap::ValueEnum;
 use kv_config::Mode;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use reader::Trace;
+pub use reader::TraceError;
 pub(crate) use reader::is_trace_file;
-pub use reader::{LINE_LEN_MAX, Trace, TraceError, TraceProblem, parse, read};
-pub use recorder::{Recorder, TraceFileError, record_to, tag};
+pub use reader::{parse, read};
+pub use recorder::tag;
+pub(crate) use recorder::{Recorder, TraceFileError, record_to};
 pub use writer::TraceWriter;
 
 /// Maximum number of datagrams with nothing but ids in the trace of a node. A large overlay sends several for each

@@ -16,7 +16,7 @@ use super::{Event, RumorTag, TraceFormat, thesis_log};
 ///
 /// The longest lines written by a node list the rumours of one datagram. At three bytes or more each, 65 507 bytes
 /// contain fewer than 22 000 copies, and a rumour takes at most 32 bytes of the line.
-pub const LINE_LEN_MAX: usize = 1 << 20;
+pub(crate) const LINE_LEN_MAX: usize = 1 << 20;
 
 /// Maximum length in bytes of a trace that an editor has saved in UTF-16 or with other line ends. Such a file is
 /// converted as a whole.

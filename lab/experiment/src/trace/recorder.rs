@@ -32,7 +32,7 @@ pub struct TraceFileError {
 /// # Errors
 ///
 /// [`TraceFileError`] if the file cannot be created.
-pub fn record_to(
+pub(crate) fn record_to(
     path: &Path,
     format: TraceFormat,
     mode: Mode,
@@ -76,7 +76,7 @@ impl<W: Write> Recorder<W> {
 
     /// Returns the underlying writer of a complete trace. `None` without a trace, or after a write error.
     #[must_use]
-    pub fn into_trace(self) -> Option<W> {
+    pub(crate) fn into_trace(self) -> Option<W> {
         self.trace?.into_inner().ok()
     }
 

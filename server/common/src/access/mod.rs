@@ -39,7 +39,7 @@ use crate::guard::Password;
 use crate::metrics::Metrics;
 
 /// Name of the single token or password, which allows everything. Redis calls its only user so.
-pub const DEFAULT_NAME: &str = "default";
+pub(crate) const DEFAULT_NAME: &str = "default";
 
 /// The named tokens and the audit log of a server. The default has neither, and clones share both.
 #[derive(Clone, Debug, Default)]

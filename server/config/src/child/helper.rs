@@ -57,7 +57,7 @@ impl Drop for CleanupProcess {
 /// # Errors
 ///
 /// If the system refuses to block signals.
-pub fn block_signals() -> io::Result<SigSet> {
+pub(crate) fn block_signals() -> io::Result<SigSet> {
     SigSet::all().thread_block()?;
     set_pdeathsig(PARENT_ENDED)?;
     Ok(SigSet::from_iter([Signal::SIGCHLD, PARENT_ENDED]))

@@ -25,10 +25,10 @@ pub use manager::{KeyHolder, KeyManager, KeyStatus, RotationError, parse_install
 pub use store::KeyStore;
 
 /// Length of a generated key in bytes, for AES-256.
-pub const FRESH_KEY_LEN: usize = 32;
+pub(crate) const FRESH_KEY_LEN: usize = 32;
 /// Minimum number of digits by which a fingerprint can be given, so that a typing error does not select
 /// another key.
-pub const FINGERPRINT_DIGITS_MIN: usize = 6;
+pub(crate) const FINGERPRINT_DIGITS_MIN: usize = 6;
 /// Prefix hashed before each key, so that the fingerprint differs from any hash published elsewhere.
 const FINGERPRINT_DOMAIN: &[u8] = b"rumormill key fingerprint 1\0";
 

@@ -66,14 +66,14 @@ fn servers(view: &MembersView) -> impl Iterator<Item = &MemberView> {
 
 /// Returns the address at which a server of a cell expects Raft's connections.
 #[must_use]
-pub fn raft_addr(server: &MemberView) -> Option<SocketAddr> {
+pub(crate) fn raft_addr(server: &MemberView) -> Option<SocketAddr> {
     let gossip: SocketAddr = server.addr.parse().ok()?;
     Some(SocketAddr::new(gossip.ip(), server.tags.get(CELL)?.parse().ok()?))
 }
 
 /// Returns the advice to open the Raft ports of all live servers.
 #[must_use]
-pub fn advise_raft_ports(view: &MembersView) -> String {
+pub(crate) fn advise_raft_ports(view: &MembersView) -> String {
     let addrs = servers(view).filter(|server| is_live(server)).filter_map(raft_addr);
     let addrs: Vec<String> = addrs.take(NAMED_MAX).map(|addr| addr.to_string()).collect();
     let list =

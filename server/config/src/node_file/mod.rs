@@ -240,21 +240,6 @@ fn located(mut node: NodeFile, path: &Path) -> NodeFile {
     tidy(node)
 }
 
-/// Reads a TOML file in which each key stands for one of `flags`. Without a `name`, only `[defaults]` counts.
-///
-/// # Errors
-///
-/// [`ConfigError`], one line with the file, the line if known, and the fix.
-pub fn load_flags(
-    path: &Path,
-    name: Option<&str>,
-    flags: &[&str],
-) -> Result<Vec<FileFlag>, ConfigError> {
-    let query = MemberQuery::new(MemberKind::Server, name, flags, &[]);
-    let file = read_text(path).and_then(|text| member::parse_toml(&text, &query, false));
-    Ok(in_file(file.map_err(|error| error.in_file(path))?.keys, path))
-}
-
 fn read_text(path: &Path) -> Result<String, ConfigError> {
     text_file::read_commented(path, FILE_LEN_MAX, b";#").map_err(|error| match error {
         TextError::Unreadable(reason) if reason.kind() == io::ErrorKind::NotFound => {

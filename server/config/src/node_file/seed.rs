@@ -33,7 +33,7 @@ pub struct SeedAddr {
 
 impl SeedAddr {
     /// Maximum length of a host name in the DNS, in bytes.
-    pub const HOST_LEN_MAX: usize = 253;
+    pub(crate) const HOST_LEN_MAX: usize = 253;
 
     /// Socket address, if `host` is an IP address.
     #[must_use]

@@ -208,7 +208,7 @@ impl Snowflake {
 /// wins. That applies to negative ids, and to ids of the epoch's first millisecond, which are plain counters.
 /// [`Clock::observe`](kv_store::hlc::Clock::observe) refuses an id from the future.
 #[must_use]
-pub fn version_of(id: MessageId) -> Version {
+pub(crate) fn version_of(id: MessageId) -> Version {
     let bits = u64::try_from(id.0).unwrap_or(0);
     let ms = bits >> (MACHINE_BITS + STEP_BITS);
     if ms == 0 {

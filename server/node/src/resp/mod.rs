@@ -34,7 +34,8 @@ use kv_config::secret::{Password, Secret, SecretError};
 use rumormill_host::access::Access;
 use rumormill_host::socket;
 use rumormill_host::tls::ServerConfig;
-pub use rumormill_host::tls::{TlsError, TlsFiles};
+pub(crate) use rumormill_host::tls::TlsError;
+pub use rumormill_host::tls::TlsFiles;
 pub use rumormill_redis::data::{Memory, Policy};
 use thiserror::Error;
 

@@ -40,7 +40,7 @@ use kv_config::SeedAddr;
 pub(crate) use agent::{Agent, ChangeError, Found};
 pub(crate) use definition::{read_check, read_report, read_service};
 pub(crate) use external::ExternalChange;
-pub use file_error::FileError;
+pub(crate) use file_error::FileError;
 use files::DefinitionFolder;
 use registration::Registration;
 use saved::SavedEntry;

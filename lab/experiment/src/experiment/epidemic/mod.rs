@@ -17,7 +17,7 @@ use rumormill::{Epidemic, Exchange, Stop};
 use rumormill_sim::chance::{Chance, Part};
 use serde::Serialize;
 
-pub use published::{Printed, Published, SITES, TABLES, Table, Verdict};
+pub(crate) use published::{Printed, Published, SITES, TABLES, Table, Verdict};
 
 use super::batch::progress_bar;
 use super::interrupt::is_interrupted;
@@ -208,7 +208,7 @@ fn code(Policy { epidemic, partner }: Policy) -> u32 {
 
 /// Returns the same policy with another k.
 #[must_use]
-pub fn with_k(policy: Epidemic, k: u8) -> Epidemic {
+pub(crate) fn with_k(policy: Epidemic, k: u8) -> Epidemic {
     let stop = match policy.stop {
         Stop::Counter(_) => Stop::Counter(k),
         Stop::Coin(_) => Stop::Coin(k),

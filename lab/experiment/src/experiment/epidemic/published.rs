@@ -4,7 +4,7 @@ use rumormill::{Epidemic, Exchange, Stop};
 use serde::Serialize;
 
 /// Number of sites in the published epidemics.
-pub const SITES: u32 = 1_000;
+pub(crate) const SITES: u32 = 1_000;
 
 /// Largest accepted difference from an expected figure, as a share of that figure.
 pub(super) const TOLERANCE: f64 = 0.1;
@@ -104,7 +104,7 @@ pub(super) fn runs_to_judge(published: Printed) -> u64 {
 
 /// A published table: name, policy with any k, and rows from k = 1 on.
 #[derive(Clone, Copy, Debug)]
-pub struct Table {
+pub(crate) struct Table {
     /// Name of the table.
     pub name: &'static str,
     /// Policy of the table. Its k is ignored.
@@ -123,7 +123,7 @@ const fn row(figures: [&'static str; 4]) -> Published {
 }
 
 /// Published tables.
-pub const TABLES: [Table; 3] = [
+pub(crate) const TABLES: [Table; 3] = [
     Table {
         name: "T1",
         policy: Epidemic { exchange: Exchange::Push, feedback: true, stop: Stop::Counter(1) },
@@ -160,13 +160,13 @@ pub const TABLES: [Table; 3] = [
 impl Table {
     /// Table of a policy, ignoring k.
     #[must_use]
-    pub fn of(policy: Epidemic) -> Option<&'static Self> {
+    pub(crate) fn of(policy: Epidemic) -> Option<&'static Self> {
         TABLES.iter().find(|table| super::with_k(table.policy, 1) == super::with_k(policy, 1))
     }
 
     /// Row of a k.
     #[must_use]
-    pub fn row(&self, k: u8) -> Option<Published> {
+    pub(crate) fn row(&self, k: u8) -> Option<Published> {
         self.rows.get(usize::from(k).checked_sub(1)?).copied()
     }
 }

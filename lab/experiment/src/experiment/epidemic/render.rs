@@ -36,7 +36,7 @@ s to 10 %.
 impl Findings {
     /// Formats the results as a table for a terminal of the given width. Ends with a line feed.
     #[must_use]
-    pub fn to_table_within(&self, width: usize) -> String {
+    pub(crate) fn to_table_within(&self, width: usize) -> String {
         let mut text = String::new();
         let is_any = |row: &PolicyResult| row.partner == Partner::Any.word();
         let policy = |row: &PolicyResult| [row.exchange, row.interest, row.stop, row.partner];
@@ -84,7 +84,7 @@ impl Findings {
 
     /// Formats the results as CSV, one row per policy below a row of names. Missing figures are empty.
     #[must_use]
-    pub fn to_csv(&self) -> String {
+    pub(crate) fn to_csv(&self) -> String {
         let rows = self.rows.iter().map(|row| csv::line(FIELDS.map(|(_, cell)| cell(row))));
         csv::line(FIELDS.map(|(name, _)| name)) + &rows.collect::<String>()
     }

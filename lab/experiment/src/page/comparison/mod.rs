@@ -21,7 +21,7 @@ pub(crate) use network::picture;
 
 /// Renders the page of a comparison.
 #[must_use]
-pub fn render(comparison: &Comparison) -> String {
+pub(crate) fn render(comparison: &Comparison) -> String {
     let body = format!(
         include_str!("page.html"),
         conditions = escaped(&comparison.conditions()),

@@ -47,7 +47,7 @@ const OTHER_TIMES: [&str; 10] = [
 
 /// Lists the names of columns and attributes that are read as delays.
 #[must_use]
-pub fn delay_names() -> String {
+pub(crate) fn delay_names() -> String {
     let [others @ .., last] = &WEIGHTS;
     format!("{}, {} or {last}", DELAYS.join(", "), others.join(", "))
 }

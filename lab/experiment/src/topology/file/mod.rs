@@ -53,9 +53,9 @@ use kv_config::terminal::escape;
 use kv_config::text_file;
 
 use super::{DEGREE_MAX, Graph, GraphName, NODES_MAX, Topology};
-pub use attribute::delay_names;
+pub(crate) use attribute::delay_names;
 pub use fit::{Fit, Parts};
-pub use problem::{EdgeListError, EdgeListProblem};
+pub use problem::EdgeListError;
 pub use written::to_edge_list;
 
 /// Maximum length of a node name in bytes, as in a cluster.
@@ -118,7 +118,7 @@ impl ParsedNetwork {
 
     /// Warning for users of the delays, in one line. `None` without guesses.
     #[must_use]
-    pub fn remark_on_delays(&self) -> Option<String> {
+    pub(crate) fn remark_on_delays(&self) -> Option<String> {
         self.has_guessed_delays.then(|| {
             format!(
                 "{}: weights and numbers without a unit are taken for delays in milliseconds: write `12us`, or \

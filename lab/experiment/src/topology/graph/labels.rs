@@ -112,7 +112,7 @@ impl Graph {
     /// Delays are symmetric. `None` for nodes without a path, which only exist if there is a
     /// [`link_without_delay`](Self::link_without_delay).
     #[must_use]
-    pub fn delays_from(&self, origin: usize) -> Vec<Option<Duration>> {
+    pub(crate) fn delays_from(&self, origin: usize) -> Vec<Option<Duration>> {
         let delay = |from: usize, to: usize| self.delay(from, to).unwrap_or(NEVER);
         let times = self.times_from(origin, delay, |_| true);
         times.into_iter().map(|time| time.filter(|&time| time < NEVER)).collect()
