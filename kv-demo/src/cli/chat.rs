@@ -185,7 +185,15 @@ impl ChatArgs {
             waived: exposure::waived(&self.insecure),
         };
         let (role, seeds) = (Role::Chat, seeds.to_vec());
-        StartSettings { role, exposure, seeds, lacks_storage: false, allows_trial: false }.check()
+        StartSettings {
+            role,
+            exposure,
+            seeds,
+            lacks_storage: false,
+            allows_trial: false,
+            needs_cell: false,
+        }
+        .check()
     }
 
     /// Returns the gossip settings, without the label and the keys.
