@@ -210,7 +210,7 @@ impl SeedName {
         !self.members.is_empty() || self.alias.is_some()
     }
 
-    /// Returns whether this is a former name that has lost all of its addresses.
+    /// Returns whether this name was replaced and has lost all of its addresses.
     const fn is_spent(&self) -> bool {
         self.is_former && self.host.addresses.first.is_empty()
     }
@@ -244,7 +244,7 @@ impl SeedName {
     fn on_lookup(&mut self, node: &Node, before: &Addresses) -> Vec<SocketAddr> {
         self.lookups = self.lookups.saturating_add(1);
         if self.is_former {
-            // Unlike a current name, a former name loses its addresses if the lookup fails. It has probably been deleted.
+            // Unlike a current name, a replaced name loses its addresses if the lookup fails. It has probably been deleted.
             let is_resolved = self.host.error().is_none();
             self.host.addresses.first.retain(|&addr| is_resolved && before.include(addr));
         }
