@@ -47,9 +47,6 @@
 //! A stripped value has the flag `IS_STRIPPED`, empty bytes and the expiry `LONG_AGO_MS`. Its real expiry takes the next
 //! field, which otherwise only says whether a stamp follows. A store that release 0.1.6 has saved may hold such a value
 //! without the flag and the real expiry, so the decoder also recognises the value by `LONG_AGO_MS`.
-//!
-//! Every status has the flag `READS_STRIPPED`. This release does not read the flag, but release 0.1.7 strips no value while
-//! it knows a member without the flag.
 
 mod decode;
 mod encode;

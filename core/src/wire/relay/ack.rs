@@ -9,8 +9,7 @@ const CONGESTED: u8 = 2;
 const DEFERRED: u8 = 4;
 const CATCHING_UP: u8 = 8;
 const SKIPPED: u8 = 16;
-/// Set in every ack and never read. Release 0.1.7 sends bundles and trains only to a peer that sets this flag.
-const READS_BUNDLES: u8 = 32;
+// Flag 32 is reserved, because release 0.1.9 sets it in every ack.
 const STALE_TREE: u8 = 64;
 
 /// The answer to a piece or to a poll.
@@ -69,7 +68,6 @@ impl Entry for AckEntry {
                     (ack.is_congested, CONGESTED),
                     (ack.is_deferred, DEFERRED),
                     (ack.is_catching_up, CATCHING_UP),
-                    (true, READS_BUNDLES),
                     (ack.is_tree_stale, STALE_TREE),
                 ];
                 sink.put(&[flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).sum()])

@@ -28,7 +28,7 @@
 //!
 //! | flags | message | body |
 //! |---|---|---|
-//! | 0, 1 | acks; 1 if the sender is busy | for each: a ticket, and flags (1 done, 2 congested, 4 deferred, 8 catching up, 16 skipped, 32 reads bundles, 64 stale tree) |
+//! | 0, 1 | acks; 1 if the sender is busy | for each: a ticket, and flags (1 done, 2 congested, 4 deferred, 8 catching up, 16 skipped, 32 reserved, 64 stale tree) |
 //! | 2 | poll | a ticket |
 //! | 3, 4 | ping or survey, pong | a number of 4 bytes |
 //! | 3 | heartbeat | feed (8), the recipient's boot, first owed, kept and unsettled serial (4 each), the sender's name |

@@ -8,8 +8,8 @@ use super::format::{
     ACCEPTS_HANDOFF, ACK, ACK_REQUEST, BATCH, BATCH_REQUEST, CHECK_REQUEST, COMPLETE_SUMMARY,
     CURRENT_WRITES, CURRENT_WRITES_REQUEST, DELETED_UNTIL_ID, DIGESTS, EXPIRED_UNTIL_ID, FORMAT,
     HAS_BYTES, HAS_DEL, HAS_SET, HAS_SLOTS, IS_EPHEMERAL, IS_LEAVING, IS_REPLY, IS_STRIPPED,
-    LEDGER_ID, LEDGER_PAGE, LEDGER_REQUEST, LONG_AGO_MS, NEWS, READS_STRIPPED, RECENT_SUMMARY,
-    REPAIR_PAGE, REPAIR_REQUEST, REPLY_SUMMARY, SAVED_RECORD, STATUS, SUMMARY, WANTS_REPLY,
+    LEDGER_ID, LEDGER_PAGE, LEDGER_REQUEST, LONG_AGO_MS, NEWS, RECENT_SUMMARY, REPAIR_PAGE,
+    REPAIR_REQUEST, REPLY_SUMMARY, SAVED_RECORD, STATUS, SUMMARY, WANTS_REPLY,
 };
 use super::message::{
     BatchEnd, BatchRequest, CheckRequest, CurrentWrites, Digests, HandoffRole, LedgerPage,
@@ -201,7 +201,7 @@ pub(crate) fn encode_status(from: &[u8], have: &ReplicaStatus) -> Bytes {
     let mut out = start_message(STATUS, from);
     let wants_reply = if have.wants_reply { WANTS_REPLY } else { 0 };
     let is_reply = if have.is_reply { IS_REPLY } else { 0 };
-    out.push(READS_STRIPPED | wants_reply | is_reply | have.role.to_flags());
+    out.push(wants_reply | is_reply | have.role.to_flags());
     put_number(&mut out, have.wall_ms);
     out.extend_from_slice(&have.out_of_order.to_be_bytes());
     put_short_vector(&mut out, &have.vector, have.ledger);

@@ -34,12 +34,11 @@ pub(super) const LEDGER_ID: OriginId = OriginId(u64::from_be_bytes(*b"retired!")
 pub(super) const DELETED_UNTIL_ID: OriginId = OriginId(u64::from_be_bytes(*b"deleted!"));
 pub(super) const EXPIRED_UNTIL_ID: OriginId = OriginId(u64::from_be_bytes(*b"expired!"));
 
-/// Flags of a status. Release 0.1.7 also sets the bits 2, 3 and 6, so they cannot take a new meaning yet.
+/// Flags of a status. Bit 7 is reserved, because release 0.1.9 sets it in every status.
 pub(super) const WANTS_REPLY: u8 = 1;
 pub(super) const IS_REPLY: u8 = 1 << 1;
 pub(super) const IS_LEAVING: u8 = 1 << 4;
 pub(super) const ACCEPTS_HANDOFF: u8 = 1 << 5;
-pub(super) const READS_STRIPPED: u8 = 1 << 7;
 
 /// Kinds of summaries.
 pub(super) const RECENT_SUMMARY: u8 = 0;

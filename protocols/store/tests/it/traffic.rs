@@ -1,6 +1,6 @@
 //! The cost of anti-entropy beside the broadcasts, and how soon it repairs.
 
-use crate::world::{BATCH, NEWS, STATUS, World};
+use crate::world::{BATCH, NEWS, World};
 
 /// Returns a quiet cluster whose nodes broadcast their writes.
 fn cluster(seed: u64, nodes: usize) -> World {
@@ -113,18 +113,6 @@ fn an_ack_request_is_answered_once_when_the_write_arrives() {
     world.run(100);
     let count = |kind| world.kept.iter().filter(|message| message[1] == kind).count();
     assert!(count(8) <= 4 && count(9) == count(8), "{} requests, {} acks", count(8), count(9));
-}
-
-#[test]
-fn every_status_has_the_flag_that_release_0_1_7_reads() {
-    const READS_STRIPPED: u8 = 1 << 7;
-    let mut world = cluster(5, 2);
-    let now = world.now(0);
-    world.nodes[0].replica.request_statuses(now);
-    let status = world.nodes[0].replica.poll().unwrap().message;
-    // The flags follow the format, the type, and the sender's name with its length.
-    let flags = status[3 + usize::from(status[2])];
-    assert_eq!((status[1], flags & READS_STRIPPED), (STATUS, READS_STRIPPED));
 }
 
 #[test]

@@ -16,7 +16,6 @@ pub(crate) const DATAGRAM_LEN: usize = 1_300;
 
 /// Types of messages, which their second byte shows.
 pub(crate) const NEWS: u8 = 1;
-pub(crate) const STATUS: u8 = 2;
 pub(crate) const BATCH: u8 = 4;
 
 /// Numbers that follow from a seed.
