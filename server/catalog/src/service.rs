@@ -8,7 +8,7 @@ use thiserror::Error;
 /// Maximum length of a name, id or tag, in bytes.
 pub const NAME_LEN_MAX: usize = 255;
 /// Maximum number of tags, and of entries in `meta`.
-pub const TAGS_MAX: usize = 64;
+pub(crate) const TAGS_MAX: usize = 64;
 /// Maximum length of a value in `meta`, in bytes.
 pub const META_LEN_MAX: usize = 512;
 /// Maximum number of checks per service.
@@ -75,7 +75,7 @@ pub struct Check {
 
 impl Check {
     /// Returns the check that each service of a node gets while checks of the node itself do not pass. With it the record
-    /// of a service tells its health alone, also to nodes of the first release.
+    /// of a service tells its health alone.
     #[must_use]
     pub fn of_node_health(node_checks: &[Self]) -> Option<Self> {
         let worst = node_checks.iter().max_by_key(|check| check.health)?;

@@ -85,14 +85,6 @@ pub use seed::LAN_OPEN;
 pub use seed::{BadAddr, BadSeed, SEED_PORT, Seed, SeedAddr, SeedPlace, split_seeds};
 pub use values::{millis, pause, read_switch, retention, switch};
 
-// Names in released versions.
-#[doc(hidden)]
-pub use {
-    self::NodeOptions as NodeWishes, address::HTTP_PORT as DOOR_PORT,
-    address::NODE_DNS_PORT as DNS_DOOR_PORT, address::read_http_addr as read_door,
-    address::read_http_bind as read_own_door, http_ip::http_ip as door_ip,
-};
-
 /// Maximum size of a configuration file, in bytes: 65 536 nodes with 64 links each take some 120 MB.
 const FILE_LEN_MAX: u64 = 128 << 20;
 
@@ -246,21 +238,6 @@ fn located(mut node: NodeFile, path: &Path) -> NodeFile {
         *keys = folder.join(text_file::expand_home(keys));
     }
     tidy(node)
-}
-
-/// Reads a TOML file in which each key stands for one of `flags`. Without a `name`, only `[defaults]` counts.
-///
-/// # Errors
-///
-/// [`ConfigError`], one line with the file, the line if known, and the fix.
-pub fn load_flags(
-    path: &Path,
-    name: Option<&str>,
-    flags: &[&str],
-) -> Result<Vec<FileFlag>, ConfigError> {
-    let query = MemberQuery::new(MemberKind::Server, name, flags, &[]);
-    let file = read_text(path).and_then(|text| member::parse_toml(&text, &query, false));
-    Ok(in_file(file.map_err(|error| error.in_file(path))?.keys, path))
 }
 
 fn read_text(path: &Path) -> Result<String, ConfigError> {

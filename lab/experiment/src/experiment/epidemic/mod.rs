@@ -17,16 +17,13 @@ use rumormill::{Epidemic, Exchange, Stop};
 use rumormill_sim::chance::{Chance, Part};
 use serde::Serialize;
 
-pub use published::{Printed, Published, SITES, TABLES, Table, Verdict};
+pub(crate) use published::{Printed, Published, SITES, TABLES, Table, Verdict};
 
 use super::batch::progress_bar;
 use super::interrupt::is_interrupted;
 use crate::summary::Statistics;
 use published::{TOLERANCE, runs_to_judge};
 use spread::{EpidemicResult, spread};
-
-// Names of earlier versions.
-pub use self::PolicyResult as Row;
 
 /// Maximum number of sites.
 pub const SITES_MAX: u32 = 100_000;
@@ -211,7 +208,7 @@ fn code(Policy { epidemic, partner }: Policy) -> u32 {
 
 /// Returns the same policy with another k.
 #[must_use]
-pub fn with_k(policy: Epidemic, k: u8) -> Epidemic {
+pub(crate) fn with_k(policy: Epidemic, k: u8) -> Epidemic {
     let stop = match policy.stop {
         Stop::Counter(_) => Stop::Counter(k),
         Stop::Coin(_) => Stop::Coin(k),
