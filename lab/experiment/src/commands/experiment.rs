@@ -322,9 +322,10 @@ impl ExperimentArgs {
         }
         self.overridden_flags(&options).for_each(tell);
         self.warn_of_joins(&options).into_iter().for_each(tell);
-        options.check()?;
-        let matrix = self.round_trips.as_deref().map(RoundTrips::read).transpose()?;
-        options.round_trips = matrix.map(Arc::new);
+        // The exit code depends on the type of the error.
+        options.check().map_err(ExperimentArgsError::Invalid)?;
+        let matrix = self.round_trips.as_deref().map(RoundTrips::read).transpose();
+        options.round_trips = matrix.map_err(ExperimentArgsError::RoundTrips)?.map(Arc::new);
         let results = experiment::run_all(&program, &options)?;
         let page = Page { file: options.out.join(PAGE_NAME), then: self.open.into() };
         finish(&results, self.format, &options.out, &page)
