@@ -282,7 +282,8 @@ fn the_setting_is_refused_where_it_would_do_nothing() {
         assert!(with_paths(config.clone(), false).is_ok());
         let error = with_paths(config.clone(), true).unwrap_err();
         assert!(error.to_string().contains(reason), "{error}");
-        let changed = with_paths(quick(), true).unwrap().configure(|it| *it = config);
+        let change = |it: &mut Config| *it = Config { follow_paths: it.follow_paths, ..config };
+        let changed = with_paths(quick(), true).unwrap().configure(change);
         assert_eq!(changed, Err(error), "the order of the calls does not matter");
     }
 }

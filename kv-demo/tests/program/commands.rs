@@ -209,7 +209,7 @@ fn a_loopback_node_that_is_to_join_only_other_hosts_ends_with_the_reason() {
         let mut command = Command::new("unshare");
         command.args(["-rn", "--pid", "--fork", "--kill-child", "sh", "-c"]);
         command.arg(format!("{HOST} && {script}")).arg(binary().get_program());
-        command.env("RUST_LOG", "off");
+        command.env("RUST_LOG", "off").env("KV_DEMO_INSECURE", "gossip");
         command
     };
     let has_namespaces = in_own_network("true").status().is_ok_and(|status| status.success());

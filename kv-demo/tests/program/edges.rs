@@ -65,6 +65,7 @@ fn a_host_with_ipv6_alone_listens_there_by_itself() {
     let own_network = || {
         let mut command = Command::new("unshare");
         command.args(["-rn", "--pid", "--fork", "--kill-child", "sh", "-c"]);
+        command.env("KV_DEMO_INSECURE", "gossip");
         command
     };
     let has_namespaces = own_network().arg(HOST).status().is_ok_and(|status| status.success());

@@ -306,6 +306,7 @@ fn a_host_without_a_default_route_advertises_the_address_that_leads_to_its_seed(
     let own_network = || {
         let mut command = std::process::Command::new("unshare");
         command.args(["-rn", "--pid", "--fork", "--kill-child", "sh", "-c"]);
+        command.env("KV_DEMO_INSECURE", "gossip");
         command
     };
     let has_namespaces = own_network().arg(HOST).status().is_ok_and(|status| status.success());

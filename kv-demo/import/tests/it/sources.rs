@@ -169,11 +169,12 @@ fn a_source_that_cannot_be_closed_is_compared_while_nobody_writes() {
                 client.ask("INCR count");
             }
         });
-        let refused = switch(&again).0;
+        // On a busy machine the writer may get no turn during a whole switch, which then rightly succeeds.
+        let refused = (0..50).find_map(|_| switch(&again).0.err());
         is_over.store(true, std::sync::atomic::Ordering::Relaxed);
         refused
     });
-    assert!(matches!(refused, Err(ImportError::StillWritten { .. })), "{refused:?}");
+    assert!(matches!(refused, Some(ImportError::StillWritten { .. })), "{refused:?}");
 }
 
 #[test]

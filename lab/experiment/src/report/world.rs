@@ -140,7 +140,7 @@ hypercube of dimension 4: 16 nodes, 3 repeats, udp, preset lan
              the messages and 1.25 for 99 %; classic took 1.04 \
              times that for half of the messages; ";
         assert!(told.contains(start), "{told}");
-        assert!(told.contains(" 292 copies, 20 of them between regions."), "{told}");
+        assert!(told.contains(" 292 copies (mean), 20 of them between regions."), "{told}");
         for group in &mut results.summary {
             group.delivery.t_full_p50_over_floor = None;
         }
