@@ -1,7 +1,7 @@
 //! The message with which a member refuses to start without a place for its data, or with a port open to strangers.
 //!
-//! For many users this message is the first thing that the program says. So it names everything that is missing at once,
-//! and ends with commands that can be pasted.
+//! For many users this message is the first thing that the program says.
+//! The message therefore names everything that is missing at once, and suggests commands that can be pasted.
 
 use std::fmt;
 use std::path::Path;

@@ -45,8 +45,8 @@ impl Leftovers {
     }
 }
 
-/// Prints why the command is being ended, without waiting. Standard error may be a pipe that a pager does not read, and
-/// that must not delay the end of the command.
+/// Prints why the command is being ended, without waiting. Standard error may be a pipe that a pager does not read.
+/// A full pipe must not delay the end of the command.
 pub(super) fn announce_end(reason: &'static str) {
     let print = move || tell(format!("kv-demo: {reason}: the command is being ended"));
     let _ = std::thread::Builder::new().spawn(print);

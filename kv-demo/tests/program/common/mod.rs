@@ -23,7 +23,7 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the program, whose nodes keep their stores in memory unless they get a directory.
 ///
-/// Its members also start without secrets. The tests of those defaults remove the variables again.
+/// Nodes and servers also start without secrets. The tests of those defaults remove the variables again.
 pub(crate) fn binary() -> Command {
     restore_interrupts();
     let mut program = Command::new(env!("CARGO_BIN_EXE_kv-demo"));

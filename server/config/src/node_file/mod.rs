@@ -88,7 +88,7 @@ pub use values::{millis, pause, read_switch, retention, switch};
 /// Maximum size of a configuration file, in bytes: 65 536 nodes with 64 links each take some 120 MB.
 const FILE_LEN_MAX: u64 = 128 << 20;
 
-/// Environment variable with the bearer token for HTTP from other hosts.
+/// Environment variable with the bearer token of the HTTP API.
 pub const HTTP_TOKEN: &str = "KV_DEMO_HTTP_TOKEN";
 
 /// Environment variable with the password for clients of Redis.
