@@ -43,7 +43,7 @@ rumormill-group = { path = <rumormill-group> }
 rumormill-lock = { path = <rumormill-lock> }
 rumormill-mio = { path = <rumormill-mio> }
 rumormill-redis = { path = <rumormill-redis> }
-rumormill-sim = { path = <rumormill-sim>, default-features = false }
+rumormill-sim = { path = <rumormill-sim> }
 rumormill-tokio = { path = <rumormill-tokio>, features = ["simulation"] }
 [patch.crates-io]
 protobuf = { path = <protobuf> }

@@ -52,7 +52,7 @@ ELSEWHERE = [
     ("docs/how-to/deploying.md#packages", r"packages.sh|apt install", "deploy/test-package.sh"),
     ("docs/how-to/experiment.md", r"^kv-demo experiment --hosts", "tests/hosts_ssh.sh"),
     ("docs/how-to/experiment.md#run-a-topology-by-hand", r"^kv-demo topology|kv-demo node --config cube|^curl", "tests/two_hosts.sh"),
-    ("docs/validation.md", r"-- fields", "runtime-sim/tests/fields.rs"),
+    ("docs/validation.md", r"-- fields", "lab/swarm/tests/fields.rs"),
     ("docs/hacking.md", r"^cargo (test|quick|all-tests|build)|^runtime-mio/tests/|^tests/crash.py|sim (mutants|explore)", ".ci/run"),
     ("docs/hacking.md", r"^cd fuzz|^mkdir -p found|fuzz run", ".ci/run"),
     ("docs/how-to/migrating.md", r"^kv-demo import", "tests/redis/import.py"),
@@ -697,7 +697,7 @@ def find_obstacle(sim, walks):
         if not shutil.which(tool):
             return f"no {tool}: apt-get install iproute2 curl bind9-dnsutils serf"
     if SIM_WALKS.intersection(walks) and not sim.exists():
-        return f"no {sim}: cargo build -p rumormill-sim"
+        return f"no {sim}: cargo build -p kv-swarm"
     return "no namespaces" if subprocess.run([*UNSHARE, "true"]).returncode else None
 
 

@@ -80,8 +80,6 @@ use_checks_directory() {
 step_clippy() {
     use_checks_directory
     check cargo clippy --workspace --all-targets -- -D warnings
-    # Users of the simulator do not get our test tools.
-    check cargo clippy --package rumormill-sim --no-default-features -- -D warnings
     check cargo clippy --manifest-path tests/repository/Cargo.toml --locked --all-targets -- -D warnings
 }
 

@@ -203,7 +203,7 @@ use_packages() {
     ln -s "$CARGO_TARGET_DIR" "$OUT/packing/target"
     CARGO_TARGET_DIR=$OUT/packing/target cargo package "${LIBRARIES[@]/#/--package=}"
     cargo publish --dry-run --no-verify "${LIBRARIES[@]/#/--package=}"
-    for library in rumormill rumormill-group rumormill-mio rumormill-sim rumormill-store; do
+    for library in rumormill rumormill-group rumormill-mio rumormill-net rumormill-sim rumormill-store; do
         patches+=(--config "patch.crates-io.$library.path='$packages/$library-$version'")
     done
     cargo run --manifest-path "$packages/rumormill-tokio-$version/Cargo.toml" "${patches[@]}" --example two_members
@@ -225,7 +225,7 @@ use_git_dependencies() {
     for example in two_nodes two_members; do
         cargo run --manifest-path "$program/Cargo.toml" --bin $example
     done
-    cargo install --git "$url" --locked --debug --root "$OUT/installed" rumormill-sim
+    cargo install --git "$url" --locked --debug --root "$OUT/installed" kv-swarm
     "$OUT/installed/bin/rumormill-sim" run --seed 1 >/dev/null
 }
 

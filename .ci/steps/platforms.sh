@@ -6,7 +6,7 @@ OTHER_SYSTEMS=(aarch64-apple-darwin x86_64-pc-windows-msvc)
 TARGET_32_BIT=i686-unknown-linux-musl
 
 # The packages whose tests run in the emulators.
-EMULATED=(rumormill rumormill-mio rumormill-tokio)
+EMULATED=(rumormill rumormill-net rumormill-mio rumormill-tokio)
 
 # The libraries and the lab's program type-check for macOS and Windows.
 step_platforms() {
@@ -24,8 +24,9 @@ step_replay() {
     rustup target add "$TARGET_32_BIT"
     use_checks_directory
     # Optimising the simulator's tests would take much longer than these few runs do.
-    cargo test --package rumormill-sim --test it --target "$TARGET_32_BIT" --config "target.$TARGET_32_BIT.linker='rust-lld'" \
+    cargo test --package kv-swarm --test it --target "$TARGET_32_BIT" --config "target.$TARGET_32_BIT.linker='rust-lld'" \
         --config profile.dev.package.rumormill.opt-level=0 --config profile.dev.package.rumormill-sim.opt-level=0 \
+        --config profile.dev.package.kv-swarm.opt-level=0 \
         -- replay::pinned | tee "$OUT/replay.log"
     grep -q '^test replay::pinned.* ok$' "$OUT/replay.log" || fail "the test of the pinned seeds did not run"
 }

@@ -200,9 +200,9 @@ fn broken_references(row: &Row) -> Vec<&str> {
     let check_exists =
         |&(before, name): &(&str, &str)| match before.trim_end().rsplit([' ', '>']).next() {
             Some("fuzz") => root().join(format!("fuzz/fuzz_targets/{name}.rs")).exists(),
-            Some("rule") => read("runtime-sim/src/check.rs").contains(&format!("[`Rule::{name}`]")),
+            Some("rule") => read("lab/swarm/src/check.rs").contains(&format!("[`Rule::{name}`]")),
             Some("fault") => {
-                read("runtime-sim/src/scenario/class.rs").contains(&format!("= \"{name}\","))
+                read("lab/swarm/src/scenario/class.rs").contains(&format!("= \"{name}\","))
             }
             _ => name.contains(".rs::"),
         };

@@ -1,4 +1,4 @@
-//! The rules of the steady view, one at a time. `runtime-sim/tests/steady.rs` measures them in whole clusters.
+//! The rules of the steady view, one at a time. `lab/swarm/tests/steady.rs` measures them in whole clusters.
 //!
 //! Only node 0 probes, and nobody gossips. The test plays the accusers and the refutations.
 

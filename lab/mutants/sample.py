@@ -40,7 +40,7 @@ STAGES = {
     "quick-integration": Stage("rumormill", ["--test=it", UNOPTIMISED], 0.1),
     "integration": Stage("rumormill", ["--test=it"]),
     "unit": Stage("rumormill", ["--lib", UNOPTIMISED]),
-    "simulator": Stage("rumormill-sim", ["--test=it"]),
+    "simulator": Stage("kv-swarm", ["--test=it"]),
     "heap": Stage("rumormill", ["--test=allocations", "--test=claims", "--test=decode_memory", "--test=memory"]),
 }
 

@@ -12,7 +12,7 @@ use crate::socket::{self, AdvertisedAddr};
 
 /// The bound sockets and the identity of a node that is not running yet.
 ///
-/// You need this type only to write your own runtime. [`Runtime::add`](crate::Runtime::add) binds the sockets itself.
+/// You need this type only to write your own runtime. Our runtimes bind the sockets themselves.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Bound {

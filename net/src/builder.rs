@@ -34,7 +34,7 @@ impl NodeOptions {
     /// interface or a subnet can stand for the host, as in `eth1:7946` or `192.168.56.0/24:7946`.
     ///
     /// ```
-    /// # use rumormill_mio::NodeOptions;
+    /// # use rumormill_net::NodeOptions;
     /// # let secret = [7; 32];
     /// let options = NodeOptions::builder("ada", "0.0.0.0:7946")
     ///     .wan()
@@ -42,7 +42,7 @@ impl NodeOptions {
     ///     .key(secret)
     ///     .zone("frankfurt")
     ///     .build()?;
-    /// # Ok::<(), rumormill_mio::StartError>(())
+    /// # Ok::<(), rumormill_net::StartError>(())
     /// ```
     pub fn builder(name: impl AsRef<[u8]>, bind: &str) -> NodeOptionsBuilder {
         NodeOptionsBuilder {
@@ -192,11 +192,11 @@ impl NodeOptionsBuilder {
     /// Changes settings that have no method here. [`Config`] explains each of them.
     ///
     /// ```
-    /// # use rumormill_mio::NodeOptions;
+    /// # use rumormill_net::NodeOptions;
     /// let options = NodeOptions::builder("ada", "127.0.0.1:7946")
     ///     .configure(|config| config.members_max = 500)
     ///     .build()?;
-    /// # Ok::<(), rumormill_mio::StartError>(())
+    /// # Ok::<(), rumormill_net::StartError>(())
     /// ```
     pub fn configure(mut self, change: impl FnOnce(&mut Config)) -> Self {
         change(&mut self.config);

@@ -156,7 +156,8 @@ impl StartError {
         }
     }
 
-    pub(crate) fn system(what: &'static str) -> impl FnOnce(io::Error) -> Self {
+    /// Returns a function that turns the failure of a system call into an error that names `what` was tried.
+    pub fn system(what: &'static str) -> impl FnOnce(io::Error) -> Self {
         move |source| Self::System { what, source }
     }
 }

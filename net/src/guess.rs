@@ -27,7 +27,7 @@ pub struct AddressGuess {
     /// The wildcard address on which the node listens, or `None` if the advertised address was given.
     bound: Option<IpAddr>,
     /// The peers of an earlier run that the node has not met yet, without its configured seeds. Only the application knows them.
-    pub(crate) saved_peers: Vec<SocketAddr>,
+    saved_peers: Vec<SocketAddr>,
     /// The source of each recent incoming connection and the address that it has dialled, the latest first.
     accepted: VecDeque<(SocketAddr, IpAddr)>,
 }
@@ -39,8 +39,13 @@ impl AddressGuess {
         Self { bound: bound.is_addr_guessed.then(|| bound.local.ip()), ..Self::default() }
     }
 
+    /// Replaces the peers of an earlier run that the node has not met yet.
+    pub fn set_saved_peers(&mut self, saved: Vec<SocketAddr>) {
+        self.saved_peers = saved;
+    }
+
     /// Returns the address that leads to the seeds or the saved peers, if the node should switch to it at its start.
-    pub(crate) fn initial_addr(
+    pub fn initial_addr(
         &self,
         node: &Node,
         seeds: impl Iterator<Item = IpAddr>,

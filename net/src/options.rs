@@ -91,8 +91,8 @@ impl NodeOptions {
     /// [`builder`](Self::builder).
     ///
     /// ```
-    /// use rumormill_mio::NodeOptions;
-    /// use rumormill_mio::rumormill::{Config, Key, Keyring};
+    /// use rumormill_net::NodeOptions;
+    /// use rumormill::{Config, Key, Keyring};
     ///
     /// let mut keyring = Keyring::new();
     /// keyring.install(Key::new(b"0123456789abcdef")?)?;

@@ -14,7 +14,7 @@ const ANY_IPV4: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 
 /// A name resolves to all of its IPv4 addresses. If it has none, it resolves to all of its IPv6 addresses.
 ///
 /// Looks names up once and blocks until the answer arrives. For seeds, prefer
-/// [`Runtime::join_hosts`](crate::Runtime::join_hosts), which does not block, and looks names up again while the member
+/// the `join_hosts` of your runtime, which does not block, and looks names up again while the member
 /// runs.
 ///
 /// # Errors
@@ -57,7 +57,11 @@ fn of_one_family(own: SocketAddr, found: impl Iterator<Item = SocketAddr>) -> Ve
 }
 
 /// Checks the form of a seed without a lookup, and returns a name that the system's resolver will resolve.
-pub(crate) fn host_name(own: SocketAddr, address: &str) -> Result<HostName, StartError> {
+///
+/// # Errors
+///
+/// [`StartError::BadAddress`] unless the seed has the form `HOST:PORT`.
+pub fn host_name(own: SocketAddr, address: &str) -> Result<HostName, StartError> {
     if let Ok(addr) = address.parse() {
         return Ok(HostName::fixed(addr));
     }

@@ -57,7 +57,8 @@ pub enum SendOutcome {
 }
 
 /// The sending side of a UDP socket, as a trait so that tests can provide a full socket buffer.
-pub(crate) trait SendSocket {
+pub trait SendSocket {
+    /// Sends one datagram without blocking.
     fn send(&self, bytes: &[u8], to: SocketAddr) -> io::Result<usize>;
 
     /// Returns whether [`send_run`](Self::send_run) may be called.
@@ -65,7 +66,7 @@ pub(crate) trait SendSocket {
         false
     }
 
-    /// Sends a [run](offload) of datagrams with one system call.
+    /// Sends a run of equally long datagrams with one system call.
     fn send_run(&self, _bytes: &[u8], _segment_len: usize, _to: SocketAddr) -> io::Result<usize> {
         Err(io::ErrorKind::Unsupported.into())
     }

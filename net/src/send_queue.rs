@@ -11,7 +11,6 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 
 use rumormill::Instant;
-use socket2::SockRef;
 
 use crate::offload_monitor::OffloadMonitor;
 use crate::send_guard::{SendGuard, SendOutcome, SendSocket};
@@ -112,16 +111,7 @@ impl SendQueue {
     }
 
     /// Sends datagrams until the queue is empty or the socket buffer is full. Calls `count` for each datagram tried.
-    pub fn flush<'a>(
-        &mut self,
-        socket: impl Into<SockRef<'a>>,
-        now: Instant,
-        count: impl FnMut(SendOutcome),
-    ) {
-        self.flush_through(&socket.into(), now, count);
-    }
-
-    pub(crate) fn flush_through(
+    pub fn flush(
         &mut self,
         socket: &impl SendSocket,
         now: Instant,
@@ -160,6 +150,8 @@ mod tests {
     use std::io;
     use std::net::UdpSocket;
     use std::time::Duration;
+
+    use socket2::SockRef;
 
     use super::*;
     use crate::offload::{enable_receive_offload, receive_run};
@@ -212,7 +204,7 @@ mod tests {
         for &(port, len) in datagrams {
             queue.push(([127, 0, 0, 1], port).into(), &vec![0; len], false);
         }
-        queue.flush_through(socket, Instant::ZERO, |_| ());
+        queue.flush(socket, Instant::ZERO, |_| ());
         socket.calls.take()
     }
 
@@ -273,7 +265,7 @@ mod tests {
         socket.is_full.set(true);
         let datagrams = [(1, 9), (1, 4), (2, 7)];
         assert_eq!(send(queue, socket, &datagrams), []);
-        queue.flush_through(socket, Instant::ZERO + Duration::from_millis(500), |_| ());
+        queue.flush(socket, Instant::ZERO + Duration::from_millis(500), |_| ());
         assert!(queue.is_blocked());
         socket.is_full.set(false);
         assert_eq!(send(queue, socket, &[]), datagrams);
@@ -294,8 +286,9 @@ mod tests {
             for datagram in &datagrams {
                 outgoing.push(receiver.local_addr().unwrap(), datagram, false);
             }
-            outgoing
-                .flush(&sender, Instant::ZERO, |outcome| assert_eq!(outcome, SendOutcome::Sent));
+            outgoing.flush(&SockRef::from(&sender), Instant::ZERO, |outcome| {
+                assert_eq!(outcome, SendOutcome::Sent)
+            });
             for datagram in &datagrams {
                 let received = incoming.pop(|buffer| {
                     receive_run(&receiver, buffer, |buffer| receiver.recv_from(buffer))

@@ -1,10 +1,9 @@
 //! Resources that all nodes of an event loop share: the clock, the poller, the counters and the I/O buffers.
 
+use rumormill_net::{Clock, SendOutcome};
 use std::io;
 
-use crate::clock::Clock;
 use crate::poller::Poller;
-use crate::send_guard::SendOutcome;
 
 /// Size of the buffers in bytes: the largest datagram, and the largest chunk read from a stream at once.
 const BUFFER_LEN: usize = 65_536;

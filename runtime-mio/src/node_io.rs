@@ -12,22 +12,21 @@ use std::time::Duration;
 use mio::Interest;
 use mio::net::{TcpListener, UdpSocket};
 use rumormill::{Datagram, Instant, Node, Output, StreamId};
+use rumormill_net::{
+    AddressGuess, RECEIVE_BATCH_MAX, RETRY_AFTER, StartError, enable_receive_offload,
+    has_room_for_input,
+};
 
 use self::streams::AcceptPause;
 use crate::common::Common;
 use crate::delay::DelayQueue;
-use crate::error::StartError;
-use crate::guess::AddressGuess;
-use crate::offload::enable_receive_offload;
 use crate::poller::{NodeKey, Target};
-use crate::receive_queue::{RECEIVE_BATCH_MAX, has_room_for_input};
-use crate::send_guard::RETRY_AFTER;
 use crate::tcp::Connection;
-use crate::udp::{DatagramSocket, ReceiveOutcome, UdpPort};
+use crate::udp::{DatagramSocket, PolledSocket, ReceiveOutcome, UdpPort};
 
 /// A node of the loop with its sockets.
 #[derive(Debug)]
-pub(crate) struct NodeIo<S = UdpSocket> {
+pub(crate) struct NodeIo<S = PolledSocket> {
     pub(crate) key: NodeKey,
     node: Node,
     udp: UdpPort<S>,
@@ -71,7 +70,7 @@ impl NodeIo {
             .add(&mut udp, Target::Udp(key), Interest::READABLE)
             .and_then(|_| poller.add(&mut listener, Target::Listener(key), Interest::READABLE))
             .map_err(StartError::system("watch a socket"))?;
-        let udp = UdpPort::new(udp, local, udp_offload);
+        let udp = UdpPort::new(PolledSocket(udp), local, udp_offload);
         Ok(Self { guess, ..Self::new(key, node, udp, listener) })
     }
 
@@ -82,7 +81,7 @@ impl NodeIo {
         }
         let poller = &mut common.poller;
         let udp = poller.token_of(Target::Udp(self.key));
-        let udp = udp.and_then(|token| poller.remove(self.udp.socket_mut(), token));
+        let udp = udp.and_then(|token| poller.remove(&mut self.udp.socket_mut().0, token));
         let tcp = poller.token_of(Target::Listener(self.key));
         let tcp = tcp.and_then(|token| poller.remove(&mut self.listener, token));
         // The sockets are closed in any case, so the port becomes free.
@@ -101,7 +100,7 @@ impl NodeIo {
         let readable = Interest::READABLE;
         let interest = if is_blocked { readable | Interest::WRITABLE } else { readable };
         let target = Target::Udp(self.key);
-        match common.poller.change(self.udp.socket_mut(), target, interest) {
+        match common.poller.change(&mut self.udp.socket_mut().0, target, interest) {
             Ok(()) => self.has_write_interest = is_blocked,
             // This is not fatal, because a timer also retries the retained datagram.
             Err(error) => {
@@ -360,8 +359,7 @@ mod tests {
 
     use rumormill::{BootEpoch, Channel, Config, Identity, Incarnation, Mode, NodeName, Params};
 
-    use crate::offload::ReceivedRun;
-    use crate::send_guard::SendSocket;
+    use rumormill_net::{ReceivedRun, SendSocket};
 
     /// A socket whose buffer takes `room` datagrams and then is full.
     #[derive(Default)]

@@ -8,10 +8,9 @@ use std::sync::mpsc::Sender;
 use std::time::Duration;
 
 use rumormill::{Abandoned, Instant, Node};
+use rumormill_net::{Bound, StartError};
 
-use crate::bound::Bound;
 use crate::common::Common;
-use crate::error::StartError;
 use crate::node_io::NodeIo;
 use crate::poller::{NodeKey, Target};
 

@@ -4,46 +4,47 @@ use std::io;
 use std::net::SocketAddr;
 
 use mio::net::UdpSocket;
+use rumormill_net::{
+    Clock, ReceiveQueue, ReceivedRun, SendQueue, SendSocket, for_family, receive_run,
+};
 use socket2::SockRef;
 
-use crate::clock::Clock;
 use crate::common::RuntimeStats;
-use crate::offload::{ReceivedRun, receive_run};
-use crate::receive_queue::ReceiveQueue;
-use crate::send_guard::SendSocket;
-use crate::send_queue::SendQueue;
-use crate::socket::for_family;
 
 /// Operations of a UDP socket, as a trait so that tests can provide a full socket buffer.
 pub(crate) trait DatagramSocket: SendSocket {
     fn receive(&self, buf: &mut [u8]) -> io::Result<ReceivedRun>;
 }
 
-impl SendSocket for UdpSocket {
+/// A real socket. Single datagrams go through mio, which on Windows must see each `WouldBlock` to report readiness again.
+#[derive(Debug)]
+pub(crate) struct PolledSocket(pub(crate) UdpSocket);
+
+impl SendSocket for PolledSocket {
     fn send(&self, bytes: &[u8], to: SocketAddr) -> io::Result<usize> {
-        self.send_to(bytes, to)
+        self.0.send_to(bytes, to)
     }
 
     fn can_send_runs(&self) -> bool {
-        SockRef::from(self).can_send_runs()
+        SockRef::from(&self.0).can_send_runs()
     }
 
     fn send_run(&self, bytes: &[u8], segment_len: usize, to: SocketAddr) -> io::Result<usize> {
-        SockRef::from(self).send_run(bytes, segment_len, to)
+        SockRef::from(&self.0).send_run(bytes, segment_len, to)
     }
 
     fn buffer_size(&self) -> io::Result<usize> {
-        SockRef::from(self).buffer_size()
+        SockRef::from(&self.0).buffer_size()
     }
 
     fn set_buffer_size(&self, size: usize) -> io::Result<()> {
-        SockRef::from(self).set_buffer_size(size)
+        SockRef::from(&self.0).set_buffer_size(size)
     }
 }
 
-impl DatagramSocket for UdpSocket {
+impl DatagramSocket for PolledSocket {
     fn receive(&self, buf: &mut [u8]) -> io::Result<ReceivedRun> {
-        receive_run(self, buf, |buf| self.recv_from(buf))
+        receive_run(&self.0, buf, |buf| self.0.recv_from(buf))
     }
 }
 
@@ -109,7 +110,7 @@ impl<S: DatagramSocket> UdpPort<S> {
     /// Sends the queued datagrams, as far as the socket buffer has space.
     pub(crate) fn flush(&mut self, clock: &Clock, stats: &mut RuntimeStats) {
         if !self.outgoing.is_empty() {
-            self.outgoing.flush_through(&self.socket, clock.now(), |outcome| stats.count(outcome));
+            self.outgoing.flush(&self.socket, clock.now(), |outcome| stats.count(outcome));
         }
     }
 

@@ -530,7 +530,7 @@ fn a_hanging_lookup_delays_no_other_name_and_a_name_that_has_answered_is_not_joi
     use std::sync::atomic::{AtomicU32, Ordering};
     use std::sync::{Arc, Barrier};
 
-    use rumormill_mio::HostName;
+    use rumormill_net::HostName;
 
     let mut world = world();
     let (join_retry, join_retry_max) = (Duration::from_millis(5), Duration::from_millis(10));

@@ -55,7 +55,7 @@ impl Part {
 /// A reproducible random number generator.
 ///
 /// ```
-/// use rumormill_sim::chance::{Chance, Part};
+/// use rumormill_sim::{Chance, Part};
 ///
 /// let draw = || Chance::child(7, Part::Workload).below(1_000);
 /// assert_eq!(draw(), draw());

@@ -31,105 +31,38 @@
 //!
 //! Where it does not matter how members meet, [`World::spawn_known`] starts processes that know each other already.
 //!
-//! # Replaying
+//! # Where to look
 //!
-//! The package includes the program `rumormill-sim`, or `sim` for short. `sim run --seed S` generates a random
-//! configuration from the seed, runs it, and prints the configuration and the hash. The same version prints the same
-//! hash for the same seed. `--trace FILE` writes one line per step, so that `diff` can show where two versions diverge.
-//! `sim swarm --seeds N` runs many seeds and lists those that failed.
+//! | task | use |
+//! |---|---|
+//! | run your code beside each node | [`App`], [`Ctl`], [`Spawn`] |
+//! | describe the network | [`Network`], [`Latency`], [`Bandwidth`], and the ready-made [`graphs`] and [`regions`] |
+//! | crash, pause or cut off a process | the methods of [`World`], [`Link`], [`Clock`] |
+//! | draw your own cases from the seed | [`Chance`] |
+//! | observe or record each step | [`Watch`], [`Tracer`] |
+//! | decide the fate of single messages | [`intercept`] |
 
-// Items marked `#[doc(hidden)]` serve this crate's programs and may change with them. The modules are:
-//
-// | module | contents |
-// |---|---|
-// | `world` | the event queue; datagrams and streams in flight |
-// | `process` | nodes with their applications |
-// | `clock` | clocks with offset and drift |
-// | `network`, `regions` | latency and faults of links |
-// | `chance` | seeded random number generators |
-// | `trace` | the running hash, and a readable trace |
-// | `graphs` | regular topologies |
-// | `play` | interactive clusters, for the page or a terminal |
-//
-// The feature `tools` adds what tests Rumormill itself:
-//
-// | module | contents |
-// |---|---|
-// | `check` | invariants, checked from outside the nodes |
-// | `scenario` | a configuration with faults, drawn from a seed |
-// | `contract` | the promises of broadcasts, on ordinary networks drawn from a seed |
-// | `mesh`, `crossings` | chains and rings of sites, and the links that broadcasts cross in them |
-// | `swarm` | results of many seeds |
-// | `fields` | reproductions of failures that users have reported |
-// | `crowd` | formation, broadcasts, churn and gray failures of a large cluster |
-// | `mutants` | mutation testing |
-//
-// The feature `program` adds `commands`, the command line, and `explore`, which tries every schedule of a small cluster.
-#[doc(hidden)]
-pub mod chance;
-#[cfg(feature = "tools")]
-#[doc(hidden)]
-pub mod check;
-#[doc(hidden)]
-pub mod clock;
-#[cfg(feature = "program")]
-#[doc(hidden)]
-pub mod commands;
-#[cfg(feature = "tools")]
-#[doc(hidden)]
-pub mod contract;
-#[cfg(feature = "tools")]
-#[doc(hidden)]
-pub mod crossings;
-#[cfg(feature = "tools")]
-#[doc(hidden)]
-pub mod crowd;
-#[cfg(feature = "program")]
-mod explore;
-#[cfg(feature = "tools")]
-#[doc(hidden)]
-pub mod fields;
-#[doc(hidden)]
+mod chance;
+mod clock;
 pub mod graphs;
-#[cfg(feature = "tools")]
-#[doc(hidden)]
-pub mod mesh;
-#[cfg(feature = "tools")]
-#[doc(hidden)]
-pub mod mutants;
-#[doc(hidden)]
-pub mod network;
-#[doc(hidden)]
+mod network;
 pub mod play;
-#[doc(hidden)]
-pub mod process;
-#[doc(hidden)]
+mod process;
 pub mod regions;
-#[cfg(feature = "tools")]
-#[doc(hidden)]
-pub mod scenario;
-#[cfg(feature = "tools")]
-#[doc(hidden)]
-pub mod swarm;
-#[doc(hidden)]
-pub mod trace;
-#[doc(hidden)]
-pub mod world;
+mod trace;
+mod world;
 
-pub use chance::{Chance, Ratio};
-pub use clock::Clock;
-pub use network::{Latency, Network, Streams};
+pub use chance::{BadRatio, Chance, Part, Ratio, named_seed};
+pub use clock::{Clock, DRIFT_MAX};
+pub use network::{Latency, Network, PIECE_LEN, Streams};
 pub use process::{App, Ctl, ProcessId, Silent, Spawn};
 pub use trace::{Hash, Tracer};
-pub use world::{Bandwidth, Distortion, LineId, Link, Unwatched, Watch, World, WorldStats};
+pub use world::{
+    Bandwidth, Distortion, HEADERS_LEN, LineId, Link, PAUSED_MAX, Unwatched, WAITING_MAX, Watch,
+    World, WorldStats, intercept,
+};
 
 /// Compiles the README.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;
-
-/// Whether `RUMORMILL_WHOLE=1` asks the tests to run all their cases.
-#[cfg(test)]
-fn is_whole() -> bool {
-    std::env::var_os("RUMORMILL_WHOLE").is_some_and(|value| value != "0")
-}

@@ -1,31 +1,8 @@
 //! What the simulator promises, in one program, which is built much sooner than one for each file.
-//!
-//! Who changes something runs a short form of what searches long; `RUMORMILL_WHOLE=1` runs all of it.
 
 #![allow(clippy::unwrap_used, clippy::cast_possible_truncation, reason = "this is test code")]
 
-mod bursts;
-mod check;
-mod contract;
-mod direct;
-mod explore;
 mod faults;
-mod fields;
 mod known;
-mod leaving;
-mod mutants;
 mod paths;
-mod pipes;
-mod properties;
-mod relays;
-mod replay;
-mod steady;
-mod swarm;
-mod trees;
 mod world;
-
-/// Whether all is to be tried, and not only what shows most faults. `SIM_WHOLE=1` asks for it in this crate alone.
-fn is_whole() -> bool {
-    let is_set = |name| std::env::var_os(name).is_some_and(|value| value != "0");
-    is_set("RUMORMILL_WHOLE") || is_set("SIM_WHOLE")
-}

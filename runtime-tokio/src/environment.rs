@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use rumormill_mio::{Clock, LookupJob, StartError};
+use rumormill_net::{Clock, LookupJob, StartError};
 use tokio::task::JoinHandle;
 
 /// Returns early with the given expression if this thread runs a simulation. Otherwise does nothing.
@@ -45,13 +45,13 @@ pub(crate) use select;
 /// Returns `N` random bytes.
 pub(crate) fn entropy<const N: usize>() -> io::Result<[u8; N]> {
     return_if_simulated!(|world| Ok(world.entropy()));
-    rumormill_mio::entropy()
+    rumormill_net::entropy()
 }
 
 /// Time since the Unix epoch.
 pub(crate) fn wall_clock() -> Duration {
     return_if_simulated!(|world| world.wall_clock());
-    rumormill_mio::wall_clock()
+    rumormill_net::wall_clock()
 }
 
 /// Starts the clock that measures how long the machine is suspended. A simulated machine has none.
@@ -84,13 +84,13 @@ pub(crate) fn spawn_lookup(job: LookupJob, wake: impl FnOnce() + Send + 'static)
         job();
         wake();
     })));
-    rumormill_mio::spawn_lookup(job, wake);
+    rumormill_net::spawn_lookup(job, wake);
 }
 
 /// Resolves the `HOST:PORT` of a seed, preferring the address family of `own`. Blocks.
 pub(crate) fn resolve(own: SocketAddr, seed: &str) -> Result<Vec<SocketAddr>, StartError> {
     return_if_simulated!(|world| world.resolve(seed));
-    rumormill_mio::resolve_for(own, seed)
+    rumormill_net::resolve_for(own, seed)
 }
 
 /// The disk of the host on which a member runs.

@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use rumormill::{Instant, Node, SEEDS_MAX};
-use rumormill_mio::{LookupJob, SeedNames};
+use rumormill_net::{LookupJob, SeedNames};
 
 /// Reference-counted address of a seed. A waiting `join` call holds a clone, which protects the seed from eviction.
 pub(crate) type SeedLease = Arc<SocketAddr>;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rumormill::{StreamId, StreamInput};
-use rumormill_mio::canonical;
+use rumormill_net::canonical;
 use tokio::io::{
     AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf, split,
 };

@@ -11,7 +11,7 @@
 //    in a new file, and begin the file with a worked example.
 // 3. Add the mode's name to `server/config/src/node_file/choice.rs`.
 // 4. Give the mode a colour in `lab/experiment/src/plot/canvas.rs`, `lab/play/page/page.css` and `strip.js`.
-// 5. Add the mode to the random choices in `runtime-sim/src/scenario/mod.rs` and `fuzz/src/node.rs`.
+// 5. Add the mode to the random choices in `lab/swarm/src/scenario/mod.rs` and `fuzz/src/node.rs`.
 // 6. Describe the mode in `docs/how-to/experiment.md`.
 
 /// The way in which application broadcasts (rumours) spread.

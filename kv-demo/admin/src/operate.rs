@@ -12,7 +12,7 @@ use kv_config::member_role::CELL;
 use kv_config::port_diagnosis::CELL_JOINED;
 use kv_config::terminal::{escape, escape_json};
 use kv_config::{BadSeed, Seed, SeedAddr};
-use rumormill_mio::Clock;
+use rumormill_net::Clock;
 use serde_json::json;
 use thiserror::Error;
 

@@ -24,7 +24,7 @@ use nix::unistd::Pid;
 use rumormill_lock::ClientError;
 use rumormill_lock::Standing;
 use rumormill_lock::blocking::{Client, Mode, Session};
-use rumormill_mio::Clock;
+use rumormill_net::Clock;
 
 #[cfg(target_os = "linux")]
 use self::keeper::Part;

@@ -9,7 +9,7 @@ use rumormill_group::codec::Malformed;
 use rumormill_group::multicast::{Multicast, Refused};
 use rumormill_group::{Machine, Output, Peer};
 use rumormill_sim::Ratio;
-use rumormill_sim::chance::{Chance, Part};
+use rumormill_sim::{Chance, Part};
 
 /// Maximum number of delayed messages. Further ones are dropped, as by a full queue in a network.
 const HELD_MAX: usize = 10_000;

@@ -86,7 +86,7 @@ pub(crate) struct ChatArgs {
 }
 
 fn bind_addr(text: &str) -> Result<GossipAddr, String> {
-    GossipAddr::parse(text, 0, rumormill_mio::HostNames::Refused)
+    GossipAddr::parse(text, 0, rumormill_net::HostNames::Refused)
 }
 
 fn orders() -> impl TypedValueParser<Value = Order> {
@@ -120,7 +120,7 @@ fn group(text: &str) -> Result<String, String> {
 fn drop(text: &str) -> Result<Ratio, String> {
     match text.parse() {
         Ok(Ratio::ONE) => Err("no message would arrive: use less than 100%".to_owned()),
-        ratio => ratio.map_err(|error: rumormill_sim::chance::BadRatio| error.to_string()),
+        ratio => ratio.map_err(|error: rumormill_sim::BadRatio| error.to_string()),
     }
 }
 

@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use kv_config::SEED_PORT;
-use rumormill_mio::{AddressSelector, HostNames, NETWORK_TIMEOUT, StartError};
+use rumormill_mio::StartError;
+use rumormill_net::{AddressSelector, HostNames, NETWORK_TIMEOUT};
 
 /// A gossip address as the operator has written it.
 #[derive(Clone, Debug)]

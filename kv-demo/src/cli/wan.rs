@@ -6,7 +6,7 @@ use clap::Args;
 use kv_cell::serve::WanSetup;
 use kv_config::Seed;
 use rumormill_coord::serve::Datacenter;
-use rumormill_mio::HostNames;
+use rumormill_net::HostNames;
 
 use super::gossip_addr::{AddrLookup, GossipAddr, GossipAddrError};
 use super::values::{self, Listed, unlisted};

@@ -12,7 +12,7 @@ MASS_DEATHS = {
     "50 of 100": "--nodes 100 --share 50%",
     "98 of 100": "--nodes 100 --share 98%",
 }
-# The title of a row, and the title under which runtime-sim/tests/steady.rs prints its figures.
+# The title of a row, and the title under which lab/swarm/tests/steady.rs prints its figures.
 GRAY_FAULTS = {
     "80 % of outbound packets are lost": "80 % outbound",
     "80 % of inbound packets are lost": "80 % inbound",

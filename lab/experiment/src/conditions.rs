@@ -22,7 +22,7 @@ use core::time::Duration;
 
 use kv_config::Mode;
 use rumormill_sim::Ratio;
-use rumormill_sim::chance::{Chance, Part, named_seed};
+use rumormill_sim::{Chance, Part, named_seed};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 

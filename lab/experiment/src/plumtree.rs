@@ -19,8 +19,8 @@ use rumormill::{
     BootEpoch, Cause, Channel, Config, Datagram, Event, EventKind, Incarnation, Instant, Mode,
     Params,
 };
-use rumormill_sim::chance::{Chance, Part};
 use rumormill_sim::{App, Ctl, Latency, Network, ProcessId, Spawn, World};
+use rumormill_sim::{Chance, Part};
 use serde::Serialize;
 
 use crate::experiment::epidemic::Verdict;

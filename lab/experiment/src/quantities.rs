@@ -4,7 +4,7 @@ use core::fmt;
 use core::str::FromStr;
 
 use kv_config::settings::Settings;
-use rumormill_sim::chance::{Chance, Part};
+use rumormill_sim::{Chance, Part};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 

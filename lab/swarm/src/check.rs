@@ -50,11 +50,10 @@ use rumormill::{
     Cause, Delivery, Event, EventKind, Incarnation, Instant, KEYS_MAX, Member, MemberState, Mode,
     Node, NodeName, SEEDS_MAX, ShortId,
 };
+use rumormill_sim::{ProcessId, Watch};
 use siphasher::sip::SipHasher13;
 use thiserror::Error;
 
-use crate::process::ProcessId;
-use crate::world::Watch;
 use accounting::{Contents, Counters, InFlight, ObservedCounts};
 use forged::Owners;
 use nonces::Nonces;

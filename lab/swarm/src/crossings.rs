@@ -8,13 +8,12 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use rumormill::{Cause, Channel, Event, EventKind, Instant, Node, Params};
+use rumormill_sim::{
+    Bandwidth, Chance, Latency, Network, Part, ProcessId, Ratio, Silent, Spawn, Tracer, Watch,
+    World,
+};
 
-use crate::chance::{Chance, Part, Ratio};
 use crate::mesh::{Mesh, Shape, with_paths};
-use crate::network::{Latency, Network};
-use crate::process::{ProcessId, Silent, Spawn};
-use crate::trace::Tracer;
-use crate::world::{Bandwidth, Watch, World};
 
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);

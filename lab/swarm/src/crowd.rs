@@ -15,13 +15,8 @@ use core::time::Duration;
 use rumormill::wire::encoded_len;
 use rumormill::wire::message::{Alive, NodeAddr, NodeState, WireState};
 use rumormill::{Channel, Config, Event, EventKind, Member, Node, Params, Stagger};
+use rumormill_sim::{App, Ctl, Hash, Latency, Network, ProcessId, Ratio, Spawn, World, WorldStats};
 use serde::Serialize;
-
-use crate::chance::Ratio;
-use crate::network::{Latency, Network};
-use crate::process::{App, Ctl, ProcessId, Spawn};
-use crate::trace::Hash;
-use crate::world::{World, WorldStats};
 
 /// Maximum number of nodes. Each node learns of all nodes, so time grows with the square.
 pub const NODES_MAX: usize = 10_000;

@@ -4,8 +4,7 @@ use core::fmt;
 use core::time::Duration;
 
 use rumormill::{Params, Zone};
-
-use crate::chance::{Chance, Part};
+use rumormill_sim::{Chance, Part};
 
 /// The way in which the sites are linked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,7 +47,7 @@ impl Mesh {
         u32::try_from(hops).unwrap_or(u32::MAX)
     }
 
-    /// Returns the delays among this many processes, for [`World::set_distances`](crate::World::set_distances).
+    /// Returns the delays among this many processes, for [`World::set_distances`](rumormill_sim::World::set_distances).
     #[must_use]
     pub fn distances(self, processes: usize) -> Vec<Vec<Duration>> {
         let row = |from| (0..processes).map(|to| self.link * self.hops(from, to)).collect();

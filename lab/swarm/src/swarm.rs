@@ -12,13 +12,13 @@ use std::panic::catch_unwind;
 use std::sync::OnceLock;
 
 use rumormill::Mode;
+use rumormill_sim::{Hash, Tracer};
 use serde::{Deserialize, Serialize};
 use siphasher::sip128::{Hasher128 as _, SipHasher13};
 use thiserror::Error;
 
 use crate::contract::Trial;
 use crate::scenario::{Class, Classes, Outcome, Scenario};
-use crate::trace::{Hash, Tracer};
 
 /// A swarm with at least this many seeds must have triggered every kind of fault.
 pub const TELLING_SEEDS: u64 = 200;

@@ -3,6 +3,7 @@
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use kv_swarm::check::{Checker, Rule};
 use rumormill::wire::envelope::{Data, Envelope};
 use rumormill::wire::message::{Accusation, Ack, Alive, Message};
 use rumormill::wire::packet::{Checksum, PacketWriter};
@@ -11,7 +12,6 @@ use rumormill::{
     BootEpoch, Cause, Channel, Config, Delivery, Event, EventKind, Identity, Incarnation, Instant,
     Mode, Node, NodeName, Output, Params, RumorId, SeqNo,
 };
-use rumormill_sim::check::{Checker, Rule};
 use rumormill_sim::{ProcessId, Watch};
 
 const HOME: [u8; 4] = [10, 0, 0, 9];

@@ -1,8 +1,8 @@
 //! The contract of the relay route on ordinary networks.
 
+use kv_swarm::contract::Trial;
+use kv_swarm::swarm::{run_sites, run_trial, run_zones};
 use rumormill_sim::Tracer;
-use rumormill_sim::contract::Trial;
-use rumormill_sim::swarm::{run_sites, run_trial, run_zones};
 
 #[test]
 fn broadcasts_keep_their_contract_on_ordinary_networks() {

@@ -3,7 +3,7 @@
 use core::ops::Range;
 use std::collections::BTreeSet;
 
-use rumormill_sim::fields::{FIELDS, Field, Figure, Survey, table};
+use kv_swarm::fields::{FIELDS, Field, Figure, Survey, table};
 
 /// The page's table is of these.
 const SEEDS: Range<u64> = 1_000..1_010;
@@ -22,7 +22,7 @@ fn everything_holds_and_the_table_of_the_page_is_what_the_command_prints() {
         let missed: Vec<_> = survey.missed().collect();
         assert!(missed.is_empty(), "{}: {missed:?}", survey.field.name);
     }
-    let page = include_str!("../../docs/validation.md");
+    let page = include_str!("../../../docs/validation.md");
     let table = table(&surveys);
     for Field { name, .. } in FIELDS {
         let printed = row(&table, name).unwrap();

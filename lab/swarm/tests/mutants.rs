@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use rumormill_sim::fields::Field;
-use rumormill_sim::mutants::{Detector, Mutant, MutantError, Workshop};
+use kv_swarm::fields::Field;
+use kv_swarm::mutants::{Detector, Mutant, MutantError, Workshop};
 
 const MUTANTS_MIN: usize = 20;
 
@@ -88,7 +88,7 @@ fn a_patch_that_fits_in_part_changes_nothing_and_is_named() {
     let hunk = |file: &str, old: &str| {
         format!("--- a/core/src/{file}\n+++ b/core/src/{file}\n@@ -1 +1 @@\n-{old}\n+//! New.\n")
     };
-    let first = fs::read_to_string(here().join("../core/src/rng.rs")).unwrap();
+    let first = fs::read_to_string(here().join("../../core/src/rng.rs")).unwrap();
     let first = first.lines().next().unwrap();
     let patch = hunk("rng.rs", first) + &hunk("time.rs", "no such line");
     let header = "breaks: Nothing.\nseen by: swarm: nobody\n\n";

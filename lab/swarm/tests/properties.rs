@@ -2,11 +2,11 @@
 
 use core::time::Duration;
 
+use kv_swarm::scenario::{Class, Scenario};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use quickcheck::quickcheck;
 use rumormill::Mode;
-use rumormill_sim::scenario::{Class, Scenario};
 use rumormill_sim::{Latency, Network, Ratio, Tracer};
 
 /// Every mode, `ThesisClassic` too, which seeds do not draw: its load grows without end, but the

@@ -3,8 +3,8 @@
 use std::io::Write;
 use std::sync::{Arc, Mutex};
 
+use kv_swarm::scenario::{Outcome, Scenario};
 use rumormill_sim::Tracer;
-use rumormill_sim::scenario::{Outcome, Scenario};
 
 /// Hashes of scenarios as they were when this was written, on x86-64. A change of the protocol, of
 /// what a seed draws or of a random stream changes them, and is then named in the message of the

@@ -1,12 +1,12 @@
 //! Many seeds: all are well, everything that may go wrong did, and parts add up to the whole.
 
-use rumormill::Mode;
-use rumormill_sim::Tracer;
-use rumormill_sim::scenario::{Class, Classes, Scenario, Violation};
-use rumormill_sim::swarm::{
+use kv_swarm::scenario::{Class, Classes, Scenario, Violation};
+use kv_swarm::swarm::{
     Choice, Failure, Kind, MergeError, Range, TELLING_SEEDS, Tally, run_scenario, run_seed, shrink,
     shrink_by,
 };
+use rumormill::Mode;
+use rumormill_sim::Tracer;
 
 /// Small clusters only: `sim swarm` has large ones too.
 #[test]

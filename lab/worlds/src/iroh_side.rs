@@ -26,8 +26,8 @@ use iroh_gossip::proto::{
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use rumormill::Instant;
-use rumormill_sim::chance::Ratio;
-use rumormill_sim::world::HEADERS_LEN;
+use rumormill_sim::Ratio;
+use rumormill_sim::HEADERS_LEN;
 use rumormill_sim::{Chance, Network, chance::Part};
 
 use crate::links::LosslessLink;

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use rumormill::{
     BroadcastError, Channel, Config, Datagram, Event, EventKind, Instant, Mode, Params, ShortId,
 };
-use rumormill_sim::world::HEADERS_LEN;
+use rumormill_sim::HEADERS_LEN;
 use rumormill_sim::{App, Ctl, ProcessId, Spawn, World};
 
 use crate::plan::{self, Plan};

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use rumormill_sim::chance::Ratio;
+use rumormill_sim::Ratio;
 
 /// Maximum random delay on top of each datagram's, as a share of it.
 pub const JITTER: Ratio = Ratio::percent(15);

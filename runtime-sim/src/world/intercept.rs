@@ -1,7 +1,5 @@
 //! Lets a world's observer decide what happens to single datagrams and writes, where the network would draw at random.
 
-#![cfg_attr(not(feature = "program"), allow(dead_code, reason = "only the explorer intercepts"))]
-
 use core::net::SocketAddr;
 use core::time::Duration;
 
@@ -13,16 +11,21 @@ use crate::trace::Sent;
 
 /// A datagram, or one write on a stream, that is about to travel.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Transit {
-    pub(crate) at: Instant,
-    pub(crate) from: ProcessId,
-    pub(crate) to: ProcessId,
-    pub(crate) len: usize,
+pub struct Transit {
+    /// When the message is sent.
+    pub at: Instant,
+    /// The sender.
+    pub from: ProcessId,
+    /// The recipient.
+    pub to: ProcessId,
+    /// The length of the message in bytes.
+    pub len: usize,
 }
 
 /// A fault of one datagram.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum DatagramFault {
+pub enum DatagramFault {
+    /// The datagram never arrives.
     Lost,
     /// The datagram arrives this much later than usual.
     Late(Duration),
@@ -32,7 +35,7 @@ pub(crate) enum DatagramFault {
 
 /// A fault of a stream, which takes effect before the bytes of one write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum StreamFault {
+pub enum StreamFault {
     /// Both ends are told that the stream has failed.
     Reset,
     /// The stream delivers nothing more, and neither end is told.
@@ -41,13 +44,16 @@ pub(crate) enum StreamFault {
 
 /// The functions of the observer `W` that choose the faults.
 #[derive(Debug)]
-pub(crate) struct Interceptor<W> {
-    pub(crate) on_datagram: fn(&mut W, Transit) -> Option<DatagramFault>,
-    pub(crate) on_write: fn(&mut W, Transit) -> Option<StreamFault>,
+pub struct Interceptor<W> {
+    /// Returns the fault of a datagram, or `None` to leave the datagram to the network.
+    pub on_datagram: fn(&mut W, Transit) -> Option<DatagramFault>,
+    /// Returns the fault of a write, or `None` to leave the write to the network.
+    pub on_write: fn(&mut W, Transit) -> Option<StreamFault>,
 }
 
 impl<A: App, W: Watch> World<A, W> {
-    pub(crate) const fn set_interceptor(&mut self, interceptor: Interceptor<W>) {
+    /// Lets the observer choose the faults of all further datagrams and writes.
+    pub const fn set_interceptor(&mut self, interceptor: Interceptor<W>) {
         self.interceptor = Some(interceptor);
     }
 

@@ -119,7 +119,7 @@ use std::panic::Location;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rumormill_mio::NodeOptions;
+use rumormill_net::NodeOptions;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 

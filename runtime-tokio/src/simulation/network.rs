@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rumormill::{BootEpoch, Identity, Incarnation, Instant, Node, NodeName};
-use rumormill_mio::{NodeOptions, StartError};
+use rumormill_net::{NodeOptions, StartError};
 use tokio::time::sleep;
 
 use super::endpoint::stream::{self, SimulatedStream};

@@ -13,7 +13,7 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 use std::{array, fmt, io};
 
-use rumormill_mio::{NodeOptions, StartError};
+use rumormill_net::{NodeOptions, StartError};
 use tokio::sync::Notify;
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::{Instant, timeout};

@@ -159,7 +159,7 @@ fn the_clock_of_a_new_cell_does_not_lag_by_the_wait_of_its_first_command() {
         // The read is queued first, so the command waits at least as long for the leader to be confirmed.
         let (ready_at, reply) = tokio::join!(
             biased;
-            handle.read(Freshness::Agreed, None, |_| rumormill_mio::wall_clock()),
+            handle.read(Freshness::Agreed, None, |_| rumormill_net::wall_clock()),
             async { client.ask("set a 1", 1) },
         );
         assert_eq!(reply, "+OK ");

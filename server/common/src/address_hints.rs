@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use rumormill::Node;
-use rumormill_mio::own_address;
+use rumormill_net::own_address;
 
 use crate::metrics::Metrics;
 

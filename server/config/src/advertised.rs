@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use rumormill::Params;
-use rumormill_mio::{NodeOptions, StartError};
+use rumormill_net::{NodeOptions, StartError};
 
 /// Checks that other members could reach the address of `--advertise`. `bind` gives the port if that address has none.
 ///

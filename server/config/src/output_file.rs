@@ -111,7 +111,7 @@ fn own_prefix() -> io::Result<String> {
 }
 
 fn random_id() -> io::Result<String> {
-    Ok(format!("{:016x}", u64::from_be_bytes(rumormill_mio::entropy()?)))
+    Ok(format!("{:016x}", u64::from_be_bytes(rumormill_net::entropy()?)))
 }
 
 fn temporary_files(directory: &Path) -> impl Iterator<Item = DirEntry> {

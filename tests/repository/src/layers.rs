@@ -10,9 +10,10 @@ use serde_json::Value;
 use crate::files::{files, root};
 
 /// The top folders that hold packages. A package may depend on its own folder, and on those before it.
-const LAYERS: [&str; 10] = [
+const LAYERS: [&str; 11] = [
     "core",
     "protocols",
+    "net",
     "runtime-mio",
     "runtime-sim",
     "runtime-tokio",
@@ -125,13 +126,9 @@ fn the_cell_does_not_use_the_groups() {
 
 #[test]
 fn no_package_compiles_the_test_tools_of_the_simulator() {
-    assert!(find_package("rumormill-sim")["features"]["tools"].is_array());
     for package in PACKAGES.iter() {
-        for simulator in dependencies(package).filter(|it| it["name"] == "rumormill-sim") {
-            let has_features = simulator["uses_default_features"] == true
-                || !simulator["features"].as_array().unwrap().is_empty();
-            assert!(!has_features, "{} turns on features of the simulator", package["name"]);
-        }
+        let has_tools = dependencies(package).any(|dependency| dependency["name"] == "kv-swarm");
+        assert!(!has_tools, "{} depends on the swarm", package["name"]);
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use kv_config::child::{self, Group, Job, POLL_INTERVAL, Signal};
 use kv_config::tag::Tags;
 use kv_config::terminal::tell;
-use rumormill_mio::Clock;
+use rumormill_net::Clock;
 
 use super::tracker::MemberEvent;
 

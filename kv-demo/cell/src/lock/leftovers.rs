@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kv_config::child::{Job, Signal};
 use kv_config::terminal::tell;
-use rumormill_mio::Clock;
+use rumormill_net::Clock;
 
 /// Time for which the remaining processes of a failed command may finish, such as a `tee` that writes its log.
 const GRACE_AFTER_FAILURE: Duration = Duration::from_secs(1);

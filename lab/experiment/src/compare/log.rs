@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rumormill_sim::world::HEADERS_LEN;
+use rumormill_sim::HEADERS_LEN;
 
 use crate::trace::RumorTag;
 

@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use kv_config::{Mode, Overrides, Preset};
-use rumormill_sim::chance::{Chance, Part, named_seed};
+use rumormill_sim::{Chance, Part, named_seed};
 
 use super::error::PlanError;
 use super::network::{PhysicalNetwork, Routes};

@@ -6,7 +6,7 @@
 
 use core::time::Duration;
 
-use rumormill_sim::chance::{Chance, Part};
+use rumormill_sim::{Chance, Part};
 
 use super::error::RunFailure;
 use super::log::RunLog;

@@ -11,7 +11,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use rumormill::Instant;
-use rumormill_sim::world::HEADERS_LEN;
+use rumormill_sim::HEADERS_LEN;
 
 use super::network::{Flow, Routes};
 

@@ -10,7 +10,7 @@ use core::ops::ControlFlow;
 use core::time::Duration;
 
 use rumormill_group::election::Algorithm;
-use rumormill_sim::chance::{Chance, Part};
+use rumormill_sim::{Chance, Part};
 use serde::Serialize;
 
 use crate::plot::{Band, leader_bands};

@@ -9,8 +9,8 @@ use rumormill::{Channel, Config, Event as NodeEvent, Instant, NodeName, Params};
 use rumormill_group::election::{Algorithm, Election, Event, Terms};
 use rumormill_group::votes::Ballot;
 use rumormill_group::{Machine, MachineDriver, Output, Peer};
-use rumormill_sim::chance::{Chance, Part};
 use rumormill_sim::{App, Ctl, Latency, Link, Network, ProcessId, Ratio, Spawn, World};
+use rumormill_sim::{Chance, Part};
 
 use super::ScriptedEvent;
 

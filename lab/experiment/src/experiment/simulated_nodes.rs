@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use kv_config::settings::Settings;
 use rumormill::{Instant, Params};
-use rumormill_sim::chance::{Chance, Part, named_seed};
+use rumormill_sim::{Chance, Part, named_seed};
 use rumormill_sim::{ProcessId, Spawn, Tracer, World, WorldStats};
 
 use super::cluster_error::{ClusterError, FileError};

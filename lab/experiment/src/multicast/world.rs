@@ -8,8 +8,8 @@ use rumormill::codec::{Reader, Write as _};
 use rumormill::{Channel, Config, Event as NodeEvent, Instant, Mode, Params};
 use rumormill_group::MachineDriver;
 use rumormill_group::multicast::{Event, Multicast, Order, Settings};
-use rumormill_sim::chance::{Chance, Part};
 use rumormill_sim::{App, Ctl, Latency, Network, ProcessId, Ratio, Spawn, World};
+use rumormill_sim::{Chance, Part};
 
 use super::MESSAGE_LEN;
 

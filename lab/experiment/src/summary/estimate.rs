@@ -112,7 +112,7 @@ pub(crate) fn run_means(messages: impl Iterator<Item = (u32, f64)>) -> BTreeMap<
 
 #[cfg(test)]
 mod tests {
-    use rumormill_sim::chance::{Chance, Part};
+    use rumormill_sim::{Chance, Part};
 
     use super::*;
 

@@ -5,8 +5,8 @@ pub(super) mod labels;
 use core::time::Duration;
 use std::collections::BTreeSet;
 
-use rumormill_sim::chance::{Chance, Part, named_seed};
 use rumormill_sim::graphs;
+use rumormill_sim::{Chance, Part, named_seed};
 
 use super::{DEGREE_MAX, DIM_MAX, NODES_MAX, Topology, dim_of, random, stem};
 use labels::Labels;

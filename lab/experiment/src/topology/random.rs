@@ -1,6 +1,6 @@
 //! Random graphs. Uses integers only, so that the same seed gives the same graph on every machine.
 
-use rumormill_sim::chance::Chance;
+use rumormill_sim::Chance;
 
 use super::DEGREE_MAX;
 
@@ -239,7 +239,7 @@ mod tests {
 
     #[test]
     fn a_smaller_radius_would_disconnect_a_geometric_graph() {
-        let mut rng = Chance::child(5, rumormill_sim::chance::Part::Scenario);
+        let mut rng = Chance::child(5, rumormill_sim::Part::Scenario);
         let points: Vec<SquarePoint> = (0..50).map(|_| SquarePoint::draw(&mut rng)).collect();
         let linked = nearest_linked(&points);
         let length = |a: usize, b: usize| {

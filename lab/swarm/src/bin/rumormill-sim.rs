@@ -1,5 +1,5 @@
 //! The program `sim` under a name that cannot clash with another program's.
 
 fn main() -> std::process::ExitCode {
-    rumormill_sim::commands::main()
+    kv_swarm::commands::main()
 }

@@ -1,5 +1,5 @@
 //! The program `sim`, which runs simulated clusters under random faults that are generated from a seed.
 
 fn main() -> std::process::ExitCode {
-    rumormill_sim::commands::main()
+    kv_swarm::commands::main()
 }

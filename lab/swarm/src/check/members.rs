@@ -1,9 +1,9 @@
 //! Checks each simulated node's member list against its previous state and against what the members announced.
 
 use rumormill::{Instant, Member, MemberState, Node};
+use rumormill_sim::ProcessId;
 
 use super::{Checker, MemberRecord, Rule, Statement, digest};
-use crate::process::ProcessId;
 
 impl Checker {
     pub(super) fn check_members(&mut self, at: Instant, id: ProcessId, node: &Node) {

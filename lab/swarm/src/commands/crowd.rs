@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use indicatif::ProgressBar;
+use rumormill_sim::Ratio;
 use serde::Serialize;
 
 use super::progress::{Pace, bar};
 use super::swarm::Format;
 use super::{EXIT_INTERRUPTED, EXIT_NO_CONVERGENCE, VALUES_AT, interruptions, screen};
-use crate::Ratio;
 use crate::crowd::churn::{self, Churn, ChurnOutcome, ChurnPlan};
 use crate::crowd::{NODES_MAX, Outcome, Phase, Plan, RATE_MAX, SECONDS_MAX, Traffic, run};
 

@@ -7,13 +7,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use rumormill_sim::Ratio;
 use serde::Serialize;
 
 use super::crowd::{nodes, print};
 use super::progress::{Pace, bar};
 use super::swarm::Format;
 use super::{EXIT_INTERRUPTED, interruptions};
-use crate::Ratio;
 use crate::crowd::SECONDS_MAX;
 use crate::crowd::gray::{GrayFault, GrayOutcome, GrayPlan, run};
 

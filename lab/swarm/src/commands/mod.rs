@@ -36,10 +36,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use clap::{Args, Parser, Subcommand};
+use rumormill_sim::{Ratio, Tracer};
 
 use crate::contract::Trial;
 use crate::scenario::{BROADCASTS_MAX, CRASHES_MAX, Class, NODES_MAX, Scenario, Violation};
-use crate::{Ratio, Tracer};
 
 /// Column at which the values of a scenario's settings begin.
 const VALUES_AT_SETTINGS: usize = 14;
@@ -96,7 +96,7 @@ enum Command {
     /// Put bugs into a copy of the core, one after the other, and tell which test sees each.
     ///
     /// The copy and its build lie in the folder for temporary files and are removed at the end, unless --target names a
-    /// build folder that stays. Each patch in `runtime-sim/mutants` says what the bug breaks and which check is to see
+    /// build folder that stays. Each patch in `lab/swarm/mutants` says what the bug breaks and which check is to see
     /// it: a swarm of seeds, one of the `fields`, or a test.
     ///
     /// Exit codes: 0 every bug was seen, 1 something could not be copied or built, or fails without a
@@ -380,8 +380,8 @@ fn run_trial(trial: &Trial, tracer: Tracer) -> (RunResult, Tracer) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Latency;
     use crate::scenario::Classes;
+    use rumormill_sim::Latency;
 
     #[test]
     fn a_command_can_be_given_again_as_it_is_printed() {

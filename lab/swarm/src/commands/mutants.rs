@@ -47,7 +47,7 @@ pub(super) struct MutantsArgs {
         value_parser = clap::value_parser!(u64).range(1..=SEEDS_MAX))]
     seeds: u64,
     /// The workspace that is copied
-    #[arg(long, value_name = "DIR", default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/.."))]
+    #[arg(long, value_name = "DIR", default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))]
     workspace: PathBuf,
     /// Build folder that stays for the next time, for one such command at a time [default: in the copy, which is
     /// removed]

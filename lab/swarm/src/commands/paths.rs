@@ -4,9 +4,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
+use rumormill_sim::Ratio;
 
 use super::{EXIT_BREACH, EXIT_USAGE};
-use crate::Ratio;
 use crate::crossings::{Case, Condition, Totals, percentile};
 use crate::mesh::Shape::{Chain, Hypercube, Ring};
 

@@ -3,9 +3,9 @@
 use std::process::ExitCode;
 
 use rumormill::Mode;
+use rumormill_sim::play::{Death, Plan, Scene, Stage, Whole};
 
 use super::EXIT_USAGE;
-use crate::play::{Death, Plan, Scene, Stage, Whole};
 
 const MODES: [(&str, Mode); 2] = [("classic", Mode::Classic), ("matching", Mode::Matching)];
 

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 
 use clap::{Args, ValueEnum};
+use rumormill_sim::Hash;
 
 use super::progress::Progress;
 use super::{
@@ -18,7 +19,6 @@ use crate::swarm::{
     Choice, Failure, Kind, SEEDS_MAX, Tally, run_paths, run_seed, run_sites, run_trial, run_zones,
     shrink,
 };
-use crate::trace::Hash;
 
 /// Exit code for a large run in which some kind of fault never occurred.
 const EXIT_VACUOUS: u8 = 5;

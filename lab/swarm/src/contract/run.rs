@@ -5,15 +5,11 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use rumormill::{Channel, Event, EventKind, Instant, Node, Params};
+use rumormill_sim::{Network, ProcessId, Ratio, Silent, Spawn, Tracer, Watch, World};
 
 use super::judge::{Finding, Journal, Report, Scheduled, judge, judge_lines};
 use super::trial::{TUNNEL_MTU, Trial, Trouble};
-use crate::chance::Ratio;
 use crate::mesh::with_paths;
-use crate::network::Network;
-use crate::process::{ProcessId, Silent, Spawn};
-use crate::trace::Tracer;
-use crate::world::{Watch, World};
 
 /// Time before the first broadcast, in which the members measure their distances and choose regions.
 const WARM_UP: Duration = Duration::from_secs(30);

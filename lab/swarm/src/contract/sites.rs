@@ -4,10 +4,7 @@ use core::fmt;
 use core::time::Duration;
 
 use rumormill::Zone;
-
-use crate::chance::{Chance, Ratio};
-use crate::process::{App, ProcessId};
-use crate::world::{Bandwidth, LineId, Watch, World};
+use rumormill_sim::{App, Bandwidth, Chance, LineId, ProcessId, Ratio, Watch, World};
 
 /// Maximum number of members in all sites together, which keeps a trial cheap.
 const MEMBERS_MAX: usize = 28;

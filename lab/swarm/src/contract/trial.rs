@@ -3,11 +3,10 @@
 use core::fmt;
 use core::time::Duration;
 
+use rumormill_sim::{Bandwidth, Chance, Latency, Part, Ratio};
+
 use super::sites::Sites;
-use crate::chance::{Chance, Part, Ratio};
 use crate::mesh::DrawnMesh;
-use crate::network::Latency;
-use crate::world::Bandwidth;
 
 /// Time for which the writers follow their schedule.
 const WRITING: Duration = Duration::from_secs(15);

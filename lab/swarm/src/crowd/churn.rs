@@ -10,15 +10,13 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use rumormill::{Config, Event, EventKind, Instant, Member, MemberState, Node, Params};
+use rumormill_sim::{
+    App, Chance, Ctl, Hash, Network, Part, ProcessId, Ratio, Spawn, World, WorldStats,
+};
 
 use super::{
     CHANNEL, CHECK_INTERVAL, NODES_MAX, STRIDE, Traffic, config, count_affected, index_of, network,
 };
-use crate::chance::{Chance, Part, Ratio};
-use crate::network::Network;
-use crate::process::{App, Ctl, ProcessId, Spawn};
-use crate::trace::Hash;
-use crate::world::{World, WorldStats};
 
 /// Time within which all restarts happen.
 const RESTARTS_WITHIN: Duration = Duration::from_secs(60);
@@ -36,8 +34,7 @@ const CHECKS_PER_BROADCAST: u64 = 50;
 const CHECKS_PER_SECOND: u64 = 10;
 
 /// Kind of churn.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "program", derive(clap::ValueEnum))]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Churn {
     /// A tenth crashes and restarts within a minute, each down for up to 10 s
     Restart,

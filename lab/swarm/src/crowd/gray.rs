@@ -9,12 +9,9 @@ use core::time::Duration;
 use std::rc::Rc;
 
 use rumormill::{Config, Event, EventKind, Instant, Params};
+use rumormill_sim::{App, Ctl, Hash, ProcessId, Ratio, Spawn, World};
 
 use super::{NODES_MAX, config, count_affected, index_of, network};
-use crate::chance::Ratio;
-use crate::process::{App, Ctl, ProcessId, Spawn};
-use crate::trace::Hash;
-use crate::world::World;
 
 /// Share of the packets that a lossy member loses.
 const LOSS: Ratio = Ratio::percent(80);
@@ -22,8 +19,7 @@ const LOSS: Ratio = Ratio::percent(80);
 const FLIP_SECONDS: u64 = 20;
 
 /// Kind of gray failure. Each kind affects datagrams and streams.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "program", derive(clap::ValueEnum))]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum GrayFault {
     /// The faulty members lose 80 % of the packets that are sent to them
     InboundLoss,

@@ -10,13 +10,13 @@ use core::time::Duration;
 use std::sync::LazyLock;
 
 use rumormill::{Channel, Config, EventKind, Node, Params};
+use rumormill_sim::{ProcessId, Spawn};
 
 use super::cluster::SmallCluster;
 use super::fault::name_of;
 use super::subject::{Subject, Timing};
-use crate::process::{ProcessId, Spawn};
 
-const ORIGIN: ProcessId = ProcessId(0);
+const ORIGIN: ProcessId = ProcessId::FIRST;
 const CHANNEL: Channel = Channel(1);
 
 /// Number of broadcasts that are due at the start of the window. The others are the fillers.

@@ -4,14 +4,11 @@ use core::fmt;
 use core::time::Duration;
 
 use rumormill::{Instant, Node, NodeName, Params};
+use rumormill_sim::intercept::Interceptor;
+use rumormill_sim::{Latency, Link, Network, ProcessId, Silent, Spawn, Tracer, World};
 
 use super::director::Director;
 use super::fault::{FaultKind, FaultTarget, NAMES, OUTAGE, ScheduledFault, name_of};
-use crate::network::{Latency, Network};
-use crate::process::{ProcessId, Silent, Spawn};
-use crate::trace::Tracer;
-use crate::world::intercept::Interceptor;
-use crate::world::{Link, World};
 
 /// One-way delay of every link.
 const LATENCY: Duration = Duration::from_millis(1);

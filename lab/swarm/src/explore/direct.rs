@@ -6,11 +6,11 @@
 use core::time::Duration;
 
 use rumormill::{Channel, Config, EventKind, MessageId, Params, Sender};
+use rumormill_sim::ProcessId;
 
 use super::cluster::SmallCluster;
 use super::fault::{FaultKind, name_of};
 use super::subject::{Subject, Timing};
-use crate::process::ProcessId;
 
 const CHANNEL: Channel = Channel(1);
 

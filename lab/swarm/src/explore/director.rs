@@ -5,14 +5,13 @@ use core::net::SocketAddr;
 use core::ops::Range;
 
 use rumormill::{Cause, Datagram, Event, EventKind, Instant, Node};
+use rumormill_sim::intercept::{DatagramFault, StreamFault, Transit};
+use rumormill_sim::{ProcessId, Watch};
 
 use super::fault::{
     DELAY, DUPLICATE_GAP, FaultKind, FaultTarget, Schedule, ScheduledFault, name_of,
 };
 use crate::check::Checker;
-use crate::process::ProcessId;
-use crate::world::Watch;
-use crate::world::intercept::{DatagramFault, StreamFault, Transit};
 
 /// An event that a member's application has received.
 #[derive(Debug)]

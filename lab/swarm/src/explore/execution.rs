@@ -7,6 +7,7 @@ use std::panic::catch_unwind;
 
 use clap::ValueEnum;
 use rumormill::{EventKind, Instant};
+use rumormill_sim::ProcessId;
 
 use super::broadcasts::{Broadcasts, Carrier};
 use super::cluster::SmallCluster;
@@ -15,7 +16,6 @@ use super::director::{Director, MemberEvent, Story};
 use super::fault::{FaultKind, NAMES, Schedule, ScheduledFault, name_of};
 use super::membership::Membership;
 use super::subject::{Subject, Timing};
-use crate::process::ProcessId;
 use crate::swarm::words;
 
 /// Interval at which a run checks whether the cluster has recovered.

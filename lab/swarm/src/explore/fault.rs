@@ -5,8 +5,7 @@ use core::str::FromStr;
 use core::time::Duration;
 
 use clap::ValueEnum;
-
-use crate::process::ProcessId;
+use rumormill_sim::ProcessId;
 
 /// The names of the members, by index. The largest cluster has this many members.
 pub(super) const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];

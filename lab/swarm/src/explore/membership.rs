@@ -5,11 +5,11 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use rumormill::{EventKind, MemberState, Params};
+use rumormill_sim::ProcessId;
 
 use super::cluster::SmallCluster;
 use super::fault::{FaultKind, name_of};
 use super::subject::{Subject, Timing};
-use crate::process::ProcessId;
 
 const TIMING: Timing = Timing {
     warm_up: Duration::ZERO,

@@ -3,9 +3,9 @@
 use core::time::Duration;
 
 use rumormill::{EventKind, Params};
+use rumormill_sim::ProcessId;
 
 use super::cluster::SmallCluster;
-use crate::process::ProcessId;
 
 /// The times of a subject. All but `warm_up` count from the start of the window.
 #[derive(Clone, Copy, Debug)]

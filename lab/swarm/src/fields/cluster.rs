@@ -6,10 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use rumormill::{
     Channel, Config, Event, EventKind, Instant, MemberState, NodeName, Params, Verdict,
 };
-
-use crate::network::{Latency, Network};
-use crate::process::{App, Ctl, ProcessId, Spawn};
-use crate::world::{Link, World};
+use rumormill_sim::{App, Ctl, Latency, Link, Network, ProcessId, Spawn, World};
 
 pub(super) const MS: Duration = Duration::from_millis(1);
 pub(super) const SECOND: Duration = Duration::from_secs(1);

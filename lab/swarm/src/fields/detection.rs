@@ -6,13 +6,12 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 
 use rumormill::{Config, MemberState, Node, NodeName, Reach};
+use rumormill_sim::{Chance, Link, Part, Ratio, World};
 
 use super::cluster::{
     MS, Recorder, SECOND, all_see, among, cluster, id, names, part, sum, time_until,
 };
 use super::{Contrast, DEFAULTS, Field, Figure, Verdict};
-use crate::chance::{Chance, Part, Ratio};
-use crate::world::{Link, World};
 
 /// Failure detection without Lifeguard.
 fn plain_swim(config: Config) -> Config {

@@ -4,15 +4,13 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use rumormill::{Config, MemberState};
+use rumormill_sim::{Clock, Link, ProcessId, Spawn, World};
 
 use super::cluster::{
     CALENDAR, Recorder, SECOND, all_see, cluster, cluster_of, id, join, params, part, reconfigure,
     sees, sum, time_until,
 };
 use super::{Contrast, DEFAULTS, Field, Figure, Verdict};
-use crate::clock::Clock;
-use crate::process::{ProcessId, Spawn};
-use crate::world::{Link, World};
 
 /// Maximum time to wait for a condition.
 const TIMEOUT: Duration = Duration::from_secs(600);

@@ -3,14 +3,12 @@
 use core::time::Duration;
 
 use rumormill::{Config, Verdict as Answer};
+use rumormill_sim::{Latency, Link, ProcessId, Spawn, World};
 
 use super::cluster::{
     MS, Recorder, SECOND, all_see, cluster, id, join, params, reconfigure, sees, time_until,
 };
 use super::{Contrast, DEFAULTS, Field, Figure, Verdict};
-use crate::network::Latency;
-use crate::process::{ProcessId, Spawn};
-use crate::world::{Link, World};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 

@@ -4,15 +4,13 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use rumormill::{Channel, Config, Event, EventKind, Mode};
+use rumormill_sim::{App, Chance, Ctl, Link, Part, Ratio, Spawn, World};
 
 use super::cluster::{
     MS, Recorder, SECOND, STATE, all_see, among, broadcast, cluster, id, join, names, params, part,
     reconfigure, sum, time_until,
 };
 use super::{Contrast, DEFAULTS, Field, Figure, Verdict};
-use crate::chance::{Chance, Part, Ratio};
-use crate::process::{App, Ctl, Spawn};
-use crate::world::{Link, World};
 
 const CHANNEL: Channel = Channel(7);
 const TIMEOUT: Duration = Duration::from_secs(120);

@@ -6,7 +6,7 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use crate::world::{Bandwidth, Link};
+use rumormill_sim::{Bandwidth, Link};
 
 /// The start or the end of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

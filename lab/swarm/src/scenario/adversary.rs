@@ -9,13 +9,11 @@ use rumormill::wire::keyring::Version;
 use rumormill::wire::message::{Accusation, Alive, Message, MessageType, NodeAddr, Ping, Source};
 use rumormill::wire::packet::{Checksum, Finish, PacketWriter};
 use rumormill::{Incarnation, Key, Keyring, SeqNo};
+use rumormill_sim::{Chance, Part, ProcessId, World};
 
 use super::class::Class;
 use super::listener::Listener;
-use crate::chance::{Chance, Part};
 use crate::check::Checker;
-use crate::process::ProcessId;
-use crate::world::World;
 
 /// The forged reply address in a reflection attack. No node may ever send a datagram to this address.
 pub(super) const VICTIM: SocketAddr =

@@ -10,7 +10,7 @@
 // 2. Schedule the fault in `plan.rs`.
 // 3. Inject and count the fault in `play.rs`. Implement faults of datagrams in `runtime-sim/src/network.rs`, and forged
 //    messages in `adversary.rs`.
-// 4. If the fault necessarily breaks an invariant, add an exception for the fault in `runtime-sim/src/check.rs`.
+// 4. If the fault necessarily breaks an invariant, add an exception for the fault in `lab/swarm/src/check.rs`.
 // 5. Test the fault in `runtime-sim/tests/faults.rs`.
 //
 // The swarm supports at most 64 kinds.
@@ -18,9 +18,8 @@
 use core::fmt;
 use core::str::FromStr;
 
+use rumormill_sim::{Chance, Part, Ratio};
 use thiserror::Error;
-
-use crate::chance::{Chance, Part, Ratio};
 
 macro_rules! classes {
     ($($(#[doc = $doc:literal])* $class:ident = $name:literal,)*) => {

@@ -7,10 +7,10 @@ use core::hash::Hasher as _;
 use std::collections::{BTreeMap, BTreeSet};
 
 use rumormill::{Channel, Event, EventKind};
+use rumormill_sim::{App, Ctl};
 use siphasher::sip::SipHasher13;
 
 use super::NODES_DRAWN_MAX;
-use crate::process::{App, Ctl};
 
 pub(super) const CHANNEL: Channel = Channel(7);
 

@@ -43,14 +43,12 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 
 use rumormill::{Config, Instant, Key, Keyring, Mode, Params, Stagger};
+use rumormill_sim::{
+    Chance, Hash, Latency, Network, PIECE_LEN, Part, Ratio, Spawn, Streams, Tracer, WorldStats,
+};
 use thiserror::Error;
 
-use crate::chance::{Chance, Part, Ratio};
 use crate::check::Breach;
-use crate::network::{Latency, Network, PIECE_LEN, Streams};
-use crate::process::Spawn;
-use crate::trace::{Hash, Tracer};
-use crate::world::WorldStats;
 
 use caps::Caps;
 pub use class::{Class, Classes, Fired, UnknownClass};

@@ -7,14 +7,13 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use rumormill::Delivery;
+use rumormill_sim::{Bandwidth, Chance, Link, Part};
 
 use super::Scenario;
 use super::active_faults::Transition;
 use super::class::Class;
 use super::listener::MESSAGE_LEN;
 use super::route::Route;
-use crate::chance::{Chance, Part};
-use crate::world::{Bandwidth, Link};
 
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);

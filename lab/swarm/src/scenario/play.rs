@@ -11,6 +11,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use rumormill::{Channel, Delivery, Instant, Node, Params};
+use rumormill_sim::{Chance, Clock, Link, ProcessId, Spawn, Tracer, World};
 
 use super::active_faults::{ActiveFaults, Transition};
 use super::adversary::{Stage, VICTIM, Volley};
@@ -20,12 +21,7 @@ use super::listener::{CHANNEL, Disk, Listener, long_message, message, tags};
 use super::plan::{Action, Planned, Size, plan};
 use super::route::Route;
 use super::{Outcome, Scenario, Violation, numbered};
-use crate::chance::Chance;
 use crate::check::{Checker, Rule};
-use crate::clock::Clock;
-use crate::process::{ProcessId, Spawn};
-use crate::trace::Tracer;
-use crate::world::{Link, World};
 use bulk::Ledger;
 
 /// Interval at which the first phase checks the rules.

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use rumormill::{Channel, Config};
-use rumormill_sim::chance::Part;
+use rumormill_sim::Part;
 use rumormill_sim::{Bandwidth, Chance, Latency, Link, Network, Ratio};
 
 use super::{assert_delivered, local};

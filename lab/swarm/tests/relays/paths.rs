@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use kv_swarm::crossings::{Case, Condition, percentile};
+use kv_swarm::mesh::{Mesh, Shape, with_paths};
+use kv_swarm::scenario::Scenario;
 use rumormill::{Channel, Config, Node, Params};
-use rumormill_sim::crossings::{Case, Condition, percentile};
-use rumormill_sim::mesh::{Mesh, Shape, with_paths};
-use rumormill_sim::scenario::Scenario;
 use rumormill_sim::{Latency, Link, Network, Ratio, Silent, Spawn, Tracer, World};
 
 use super::assert_delivered;

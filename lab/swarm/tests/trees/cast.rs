@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Duration;
 
+use kv_swarm::check::Checker;
 use rumormill::{
     Cause, Channel, Config, Event, EventKind, Instant, MemberState, Mode, Node, NodeName, Params,
     ShortId, Stats,
 };
-use rumormill_sim::chance::Part;
-use rumormill_sim::check::Checker;
+use rumormill_sim::Part;
 use rumormill_sim::{
     Chance, Latency, Link, Network, ProcessId, Silent, Spawn, Tracer, Watch, World,
 };

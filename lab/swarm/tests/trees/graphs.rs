@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use rumormill_sim::Chance;
-use rumormill_sim::chance::Part;
+use rumormill_sim::Part;
 
 /// The neighbours of each node.
 pub(crate) type Graph = Vec<BTreeSet<usize>>;

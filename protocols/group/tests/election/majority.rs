@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rumormill::MemberState;
 use rumormill_group::election::Algorithm;
-use rumormill_sim::clock::DRIFT_MAX;
+use rumormill_sim::DRIFT_MAX;
 use rumormill_sim::{Latency, Network, Ratio};
 
 use super::world::{Candidate, Cluster, leadership, leads, told};

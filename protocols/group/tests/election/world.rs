@@ -8,8 +8,8 @@ use rumormill::{Channel, Config, Event as NodeEvent, Instant, Params};
 use rumormill_group::MachineDriver;
 use rumormill_group::election::{Algorithm, Basis, Election, Event, Leadership, Terms};
 use rumormill_group::votes::{Ballot, Position};
-use rumormill_sim::chance::{Chance, Part};
 use rumormill_sim::{App, Clock, Ctl, Link, Network, ProcessId, Spawn, World};
+use rumormill_sim::{Chance, Part};
 
 const CHANNEL: Channel = Channel(1);
 /// The Unix time at which every world starts.

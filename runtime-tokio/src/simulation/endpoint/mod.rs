@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use rumormill_mio::{NodeOptions, StartError};
+use rumormill_net::{NodeOptions, StartError};
 use tokio::sync::{Mutex, Notify, mpsc};
 
 use super::world::{HostId, World};

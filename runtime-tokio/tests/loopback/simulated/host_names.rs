@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use rumormill::MemberState;
-use rumormill_mio::{Addresses, HostName};
+use rumormill_net::{Addresses, HostName};
 use rumormill_tokio::simulation::simulate;
 use rumormill_tokio::{Cluster, NodeOptions};
 use tokio::time::sleep;

@@ -22,7 +22,7 @@ use std::time::Duration;
 use redb::{Database, ReadableDatabase as _, ReadableTable as _, TableDefinition};
 use rumormill_host::storage::{self, DeletionWatch, StorageError};
 use rumormill_host::watermark::{Position, Watermark, find_loss, report_replaced};
-use rumormill_mio::entropy;
+use rumormill_net::entropy;
 use thiserror::Error;
 
 use self::journal::{Journal, Mark};

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use redb::WriteTransaction;
-use rumormill_mio::Clock;
+use rumormill_net::Clock;
 
 type Callback = Box<dyn Fn(Duration) + Send + Sync>;
 

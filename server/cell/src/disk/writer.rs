@@ -21,7 +21,7 @@ use redb::{Database, ReadableDatabase as _, ReadableTable as _};
 use rumormill::Instant;
 use rumormill_host::storage::{self, DeletionWatch, StorageError};
 use rumormill_host::watermark::{Position, Watermark};
-use rumormill_mio::{Clock, entropy};
+use rumormill_net::{Clock, entropy};
 
 use super::journal::{self, Journal, Room};
 use super::observer::SyncObserver;

@@ -13,7 +13,7 @@ use rumormill_host::duration;
 use rumormill_host::forward::AGENT;
 use rumormill_host::http_error::HttpError;
 use rumormill_host::refusal_code::RefusalCode;
-use rumormill_mio::entropy;
+use rumormill_net::entropy;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};

@@ -46,7 +46,7 @@ use rumormill_host::strangers::{STRANGERS_MAX, count_displaced};
 pub use rumormill_host::tls::ServerConfig;
 use rumormill_host::tls::{TLS_REQUIRED, is_tls_handshake};
 use rumormill_host::{file_limit, socket};
-use rumormill_mio::entropy;
+use rumormill_net::entropy;
 use rumormill_redis::clients::{ClientInfo, Clients};
 use rumormill_redis::introduction::Names;
 use rumormill_redis::reply::{Fault, Protocol, Reply};

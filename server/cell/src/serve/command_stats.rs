@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::Bytes;
 use rumormill_host::access::Access;
-use rumormill_mio::wall_clock;
+use rumormill_net::wall_clock;
 use rumormill_redis::clients::{ClientMetric, Clients};
 use rumormill_redis::data::{AccessTracker, Memory};
 use tokio::time::{Instant, sleep};

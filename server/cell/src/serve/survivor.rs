@@ -11,7 +11,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 use rumormill_host::storage;
-use rumormill_mio::entropy;
+use rumormill_net::entropy;
 use thiserror::Error;
 
 use crate::ServerId;

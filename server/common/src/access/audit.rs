@@ -20,7 +20,7 @@ use std::time::UNIX_EPOCH;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use rumormill_basics::owner::name_owner;
-use rumormill_mio::wall_clock;
+use rumormill_net::wall_clock;
 use tokio::time::Instant;
 
 use crate::escape::escape_with;

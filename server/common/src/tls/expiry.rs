@@ -96,7 +96,7 @@ fn read_validities() -> BTreeMap<PathBuf, Validity> {
 /// Returns a line for each loaded file whose certificate has expired, or soon will.
 #[must_use]
 pub fn warnings() -> Vec<String> {
-    let now = UNIX_EPOCH + rumormill_mio::wall_clock();
+    let now = UNIX_EPOCH + rumormill_net::wall_clock();
     let expiring = read_validities().into_iter().filter(|(_, validity)| validity.is_expiring(now));
     let describe = |(path, Validity { end, .. }): (PathBuf, Validity)| {
         let verb = if end <= now { "has expired" } else { "expires soon," };

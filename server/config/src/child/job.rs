@@ -4,7 +4,7 @@ use std::io;
 use std::process::{Child, ChildStdin, Command, ExitStatus};
 use std::time::Duration;
 
-use rumormill_mio::Clock;
+use rumormill_net::Clock;
 
 use super::{Group, Signal};
 

@@ -147,7 +147,7 @@ pub fn to_text(key: &Key) -> Zeroizing<String> {
 ///
 /// If the system provides no random bytes.
 pub fn generate() -> io::Result<Key> {
-    let bytes = Zeroizing::new(rumormill_mio::entropy::<FRESH_KEY_LEN>()?);
+    let bytes = Zeroizing::new(rumormill_net::entropy::<FRESH_KEY_LEN>()?);
     Key::new(&*bytes).map_err(io::Error::other)
 }
 

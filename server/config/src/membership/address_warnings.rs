@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rumormill::{EventKind, Instant, Node, Reach};
-use rumormill_mio::is_local_ip;
+use rumormill_net::is_local_ip;
 
 use crate::names;
 use crate::terminal::escape;

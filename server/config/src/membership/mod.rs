@@ -17,5 +17,5 @@ pub use view::{CONFLICT_SHOWN_MS, exclusions, members_view};
 /// Returns the wall-clock time in milliseconds since the Unix epoch.
 #[must_use]
 pub fn now_ms() -> u64 {
-    u64::try_from(rumormill_mio::wall_clock().as_millis()).unwrap_or(u64::MAX)
+    u64::try_from(rumormill_net::wall_clock().as_millis()).unwrap_or(u64::MAX)
 }

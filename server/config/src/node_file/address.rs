@@ -260,7 +260,7 @@ impl fmt::Display for AddrFix {
 pub fn everywhere(seeds: &[Seed]) -> SocketAddr {
     let has_v6 = |host: &str| host.parse().is_ok_and(|ip: Ipv6Addr| ip.to_ipv4_mapped().is_none());
     SocketAddr::new(
-        rumormill_mio::everywhere(seeds.iter().filter_map(Seed::host).any(has_v6)),
+        rumormill_net::everywhere(seeds.iter().filter_map(Seed::host).any(has_v6)),
         SEED_PORT,
     )
 }

@@ -17,7 +17,7 @@
 
 use std::path::Path;
 
-use rumormill_mio::{AddressSelector, HostNames};
+use rumormill_net::{AddressSelector, HostNames};
 
 use super::from_toml::{Table, address, read_file, read_node};
 use super::{

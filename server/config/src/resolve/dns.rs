@@ -94,7 +94,7 @@ pub(super) async fn lookup(
 ) -> Result<Vec<Record>, ResolveError> {
     let failed = |reason: io::Error| ResolveError::Server { server, reason: reason.to_string() };
     // A random id, so that only an attacker who sees the query can forge an answer.
-    let id = u16::from_be_bytes(rumormill_mio::entropy().map_err(failed)?);
+    let id = u16::from_be_bytes(rumormill_net::entropy().map_err(failed)?);
     let query = build_query(id, name, kind).map_err(failed)?;
     let mut last = io::Error::from(io::ErrorKind::TimedOut);
     for _ in 0..ATTEMPTS {

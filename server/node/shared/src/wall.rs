@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rumormill_mio::wall_clock;
+use rumormill_net::wall_clock;
 
 /// Wall-clock time in nanoseconds since the Unix epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -8,7 +8,8 @@ use kv_node_shared::{Observer, wall};
 use mio::Token;
 use rumormill::{Datagram, Event, EventKind, Instant};
 use rumormill_host::address_hints::GuessSettings;
-use rumormill_mio::{App, Ctl, Handle, LookupJob, NodeKey, receives, source_towards, spawn_lookup};
+use rumormill_mio::{App, Ctl, Handle, NodeKey};
+use rumormill_net::{LookupJob, receives, source_towards, spawn_lookup};
 
 use super::app::KvApp;
 use super::command::Command;

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use kv_config::SeedAddr;
 use kv_config::resolve::{Resolver, host_names};
-use rumormill_mio::{Clock, HostName, LookupJob, spawn_lookup};
+use rumormill_mio::Clock;
+use rumormill_net::{HostName, LookupJob, spawn_lookup};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use kv_config::SEED_PORT;
 use rumormill::Node;
-use rumormill_mio::SeedNames;
+use rumormill_net::SeedNames;
 
 /// The seeds that have not answered since the start. A seed stays answered, even if it fails later.
 #[derive(Debug)]

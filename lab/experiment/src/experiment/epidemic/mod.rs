@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use clap::ValueEnum;
 use rumormill::{Epidemic, Exchange, Stop};
-use rumormill_sim::chance::{Chance, Part};
+use rumormill_sim::{Chance, Part};
 use serde::Serialize;
 
 pub(crate) use published::{Printed, Published, SITES, TABLES, Table, Verdict};

@@ -17,7 +17,7 @@
 //! and therefore does not change the interest. An ignorant site may ask any other, as it has no rumour with a history.
 
 use rumormill::{Epidemic, Exchange};
-use rumormill_sim::chance::Chance;
+use rumormill_sim::Chance;
 
 use super::{Partner, Policy};
 
@@ -210,7 +210,7 @@ impl World {
 mod tests {
     use super::*;
     use rumormill::Stop;
-    use rumormill_sim::chance::Part;
+    use rumormill_sim::Part;
 
     const COUNTER: Epidemic =
         Epidemic { exchange: Exchange::Push, feedback: true, stop: Stop::Counter(1) };

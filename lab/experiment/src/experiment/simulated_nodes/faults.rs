@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use rumormill::Instant;
 use rumormill_sim::ProcessId;
-use rumormill_sim::chance::{Chance, Part, named_seed};
+use rumormill_sim::{Chance, Part, named_seed};
 
 use super::{SimulatedNodes, params};
 use crate::conditions::ORIGIN;

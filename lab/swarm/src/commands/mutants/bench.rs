@@ -30,7 +30,7 @@ const LINES_SHOWN: usize = 20;
 /// The seed with which fields are run.
 const FIELD_SEED: u64 = 1;
 
-const BUILD_SIM: [&str; 5] = ["build", "--package", "rumormill-sim", "--bin", "sim"];
+const BUILD_SIM: [&str; 5] = ["build", "--package", "kv-swarm", "--bin", "sim"];
 
 #[derive(Debug, Error)]
 pub(super) enum BenchError {
@@ -135,7 +135,7 @@ impl Bench {
         let mut command = Command::new(std::env::var_os("CARGO").unwrap_or("cargo".into()));
         let (verb, rest) = args.split_first().unwrap_or((&"", &[]));
         command.arg(verb).arg("--target-dir").arg(&self.settings.target);
-        for package in ["rumormill", "rumormill-sim"] {
+        for package in ["rumormill", "rumormill-sim", "kv-swarm"] {
             let level = format!("profile.dev.package.{package}.opt-level=1");
             command.args(["--config", &level]);
         }

@@ -17,7 +17,7 @@ impl TargetCrate {
     /// Folder of the patches.
     pub(super) const fn mutants(self) -> &'static str {
         match self {
-            Self::Core => "runtime-sim/mutants",
+            Self::Core => "lab/swarm/mutants",
             Self::Group => "protocols/group/mutants",
             Self::Coord => "server/cell/mutants",
             Self::Store => "protocols/store/mutants",
@@ -29,7 +29,7 @@ impl TargetCrate {
     /// Unit tests are always those of the first package.
     const fn packages(self) -> &'static [[&'static str; 3]] {
         match self {
-            Self::Core => &[["core", "rumormill", "it"], ["runtime-sim", "rumormill-sim", "it"]],
+            Self::Core => &[["core", "rumormill", "it"], ["lab/swarm", "kv-swarm", "it"]],
             Self::Group => &[["protocols/group", "rumormill-group", "main"]],
             Self::Coord => &[["server/cell", "rumormill-coord", "it"]],
             Self::Store => &[["protocols/store", "rumormill-store", "it"]],
@@ -57,13 +57,13 @@ mod tests {
     #[test]
     fn a_module_name_that_two_packages_share_leads_to_the_package_of_the_test() {
         let workspace = std::env::temp_dir().join(format!("sim-home-{}", std::process::id()));
-        for module in ["core/tests/relays", "runtime-sim/tests/relays"] {
+        for module in ["core/tests/relays", "lab/swarm/tests/relays"] {
             std::fs::create_dir_all(workspace.join(module)).unwrap();
         }
-        std::fs::write(workspace.join("runtime-sim/tests/relays/contract.rs"), "").unwrap();
+        std::fs::write(workspace.join("lab/swarm/tests/relays/contract.rs"), "").unwrap();
         let package = |test| TargetCrate::Core.package_of(&workspace, test)[1];
         assert_eq!(package("relays::a_test"), "rumormill");
-        assert_eq!(package("relays::contract::a_test"), "rumormill-sim");
+        assert_eq!(package("relays::contract::a_test"), "kv-swarm");
         assert_eq!(package("lib::relays::contract::a_test"), "rumormill");
         std::fs::remove_dir_all(&workspace).unwrap();
     }

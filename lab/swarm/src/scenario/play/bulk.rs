@@ -9,10 +9,10 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
+use rumormill_sim::{Chance, Part, ProcessId};
+
 use super::ScenarioRun;
-use crate::chance::{Chance, Part};
 use crate::check::{Breach, Rule};
-use crate::process::ProcessId;
 use crate::scenario::Violation;
 use crate::scenario::adversary::Stage;
 use crate::scenario::class::Class;

@@ -5,10 +5,10 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use rumormill::{Incarnation, Member, MemberState, Node};
+use rumormill_sim::ProcessId;
 
 use super::ScenarioRun;
 use crate::check::{Breach, Rule};
-use crate::process::ProcessId;
 use crate::scenario::adversary::Stage;
 use crate::scenario::listener::Listener;
 use crate::scenario::{Violation, do_addresses_change};

@@ -9,7 +9,8 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Mutex, PoisonError};
 
-use rumormill_mio::{Clock, RETRY_AFTER, SendGuard, SendOutcome};
+use rumormill_mio::Clock;
+use rumormill_net::{RETRY_AFTER, SendGuard, SendOutcome};
 use tokio::net::UdpSocket;
 use tokio::time::sleep;
 
@@ -65,7 +66,7 @@ mod system {
         setsockopt, sockopt,
     };
     use rumormill::Instant;
-    use rumormill_mio::{SendGuard, SendOutcome};
+    use rumormill_net::{SendGuard, SendOutcome};
     use tokio::io::Interest;
     use tokio::net::UdpSocket;
 
@@ -163,7 +164,7 @@ mod system {
     use std::io;
 
     use rumormill::Instant;
-    use rumormill_mio::{SendGuard, SendOutcome};
+    use rumormill_net::{SendGuard, SendOutcome};
     use tokio::net::UdpSocket;
 
     use super::UdpClient;

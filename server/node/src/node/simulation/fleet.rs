@@ -10,7 +10,7 @@ use kv_config::member_role::CELL;
 use kv_config::settings::Settings;
 use kv_config::{Mode, Overrides};
 use rumormill::{Instant, Key, NodeName};
-use rumormill_mio::{HostName, SeedNames};
+use rumormill_net::{HostName, SeedNames};
 use rumormill_sim::{Chance, Clock, Latency, Link, Network, ProcessId, Ratio, Spawn, World};
 
 use super::cluster::{Cluster, Fault, Machine, Plan, Run, SERVER_NAME, Seeds};

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use kv_config::answers::HostFault;
 use rumormill::{Event, EventKind, Instant, NodeName};
 use rumormill_host::address_hints::GuessSettings;
-use rumormill_mio::LookupJob;
+use rumormill_net::LookupJob;
 use rumormill_sim::{App, Ctl};
 
 use super::writer::VirtualWriter;

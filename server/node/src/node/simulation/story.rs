@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kv_config::Preset;
 use rumormill_group::election::Algorithm;
-use rumormill_sim::chance::Part;
+use rumormill_sim::Part;
 use rumormill_sim::{Chance, Hash, Ratio};
 use tokio::sync::oneshot;
 

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use rumormill::{Event, EventKind, Instant, Node};
 use rumormill_sim::ProcessId;
-use rumormill_sim::world::Watch;
+use rumormill_sim::Watch;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Transport {
