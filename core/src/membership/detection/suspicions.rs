@@ -172,7 +172,7 @@ impl Membership {
 
     /// Declares a member dead whose suspicion has timed out.
     ///
-    /// Members of memberlist and of our earlier releases believe a dead message at once. A node that may itself be at
+    /// Members of memberlist believe a dead message at once. A node that may itself be at
     /// fault therefore gossips only the suspicion again, which a healthy member can refute.
     fn declare_dead(&mut self, cx: &mut Context, id: MemberId) {
         let Some((record, suspicion)) = self.table.get(id).zip(self.table.suspicion(id)) else {
