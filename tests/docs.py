@@ -42,7 +42,7 @@ SIM_WALKS = {"simulations", "benchmarks"}
 
 # Page or section, pattern for its commands, and the file that runs them, perhaps with smaller numbers.
 ELSEWHERE = [
-    ("README.md", r"^cargo (quick|test --workspace|run --locked -p kv-lab -- experiment|install cargo-fuzz)|^mkdir -p fuzz/", ".ci/run"),
+    ("README.md", r"^cargo (quick|all-tests|test --workspace|run --locked -p kv-lab -- experiment|install cargo-fuzz)|^mkdir -p fuzz/", ".ci/run"),
     ("README.md", r"^cargo install .* --profile light", ".ci/steps/long.sh"),
     ("docs/tutorials/operators.md", r"^cargo install .* --profile light", ".ci/steps/long.sh"),
     ("README.md#link-the-core-into-a-runtime", r"^cargo |^cp ", "tests/rust_tutorial.py"),
@@ -268,6 +268,9 @@ def read_sample(page, command):
 
 @walk
 def readme(m):
+    m.type([it for it in section("README.md#try-it") if it.text.startswith("kv-demo")], shows={"kv get": "^green"})
+    m.stop()
+
     keygen, first, second, put, *reads = section("README.md#run-nodes-on-two-machines")
     # Both nodes share one folder here, so the key needs no copy.
     m.type([keygen], replace={" && scp .*": ""})
@@ -566,7 +569,10 @@ def own_cluster(m):
 def comparisons(m):
     """The guide's sample must have the headings and the rows that the program prints. Its figures are not compared."""
     sample = read_sample("docs/how-to/experiment.md", "kv-demo compare --runtime sim")
-    assert set(read_sample("README.md", "kv-lab -- compare").splitlines()) <= set(sample.splitlines()), "the README has other rows than the guide"
+    crossings = re.search(r"(\d+) times\s+with gossip to random.*?(\d+) times.*?(\d+) times", (ROOT / "README.md").read_text(), re.S)
+    for row, figure in zip(("random members +at ticks", "relays", "paths"), crossings.groups()):
+        columns = re.split(r"  +", re.search(rf"{row}.*", sample)[0])
+        assert round(float(columns[4].split()[0])) == int(figure), f"the README and the guide differ in the row {row}"
     table = r"[^a-zB]+".join(re.findall(r"[a-zB]+", sample))
     commands = [it for it in COMMANDS if re.match(r"kv-demo compare|cargo run .* -- compare", it.text)]
     small = {"^cargo run .* -- ": "kv-demo ", r"--nodes \d+": "--nodes 16", "compare$": "compare --nodes 4", "$": " --repeat 2 --broadcasts 1"}
