@@ -8,7 +8,7 @@ use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel, sync_channel};
 use std::thread::{Builder, JoinHandle};
 
 use bytes::Bytes;
-use kv_config::text_file::Utf8Reader;
+use kv_config::text_file::decode_stream;
 
 use crate::error::ChatError;
 use crate::history::LINE_LEN_MAX;
@@ -35,13 +35,18 @@ impl Input {
         // Opened before the thread starts: keys typed from now on must be read one by one.
         let keyboard = Keyboard::open();
         let read = move || {
-            let mut input = LineSplitter::new(standard_input(keyboard));
-            while let Some(line) = input.next_checked().transpose() {
-                let is_last = line.is_err();
-                if sender.send(line).is_err() || is_last {
-                    break;
+            let forward = || {
+                let mut input = LineSplitter::new(standard_input(keyboard))?;
+                while let Some(line) = input.next_checked()?
+                    && sender.send(Ok(line)).is_ok()
+                {
+                    wake();
                 }
-                wake();
+                Ok(())
+            };
+            if let Err(error) = forward() {
+                // The receiver is gone only if the chat has already ended.
+                let _ = sender.send(Err(error));
             }
             drop(sender);
             wake();
@@ -93,7 +98,8 @@ fn standard_input(keyboard: Option<Keyboard>) -> Box<dyn BufRead> {
 
 /// Calls `take` for each line of standard input, until the first error.
 pub(crate) fn each(mut take: impl FnMut(Bytes) -> Result<(), ChatError>) -> Result<(), ChatError> {
-    let mut input = LineSplitter::new(standard_input(Keyboard::open()));
+    let mut input =
+        LineSplitter::new(standard_input(Keyboard::open())).map_err(ChatError::Input)?;
     while let Some(line) = input.next_checked().map_err(ChatError::Input)? {
         take(line)?;
     }
@@ -101,8 +107,8 @@ pub(crate) fn each(mut take: impl FnMut(Bytes) -> Result<(), ChatError>) -> Resu
 }
 
 /// Splits an input into lines of at most [`LINE_LEN_MAX`] bytes.
-struct LineSplitter<R> {
-    input: BufReader<Utf8Reader<R>>,
+struct LineSplitter<'a> {
+    input: Box<dyn BufRead + 'a>,
     /// Beginning of the next line, left over from a long one.
     rest: Vec<u8>,
     /// Number of complete lines read.
@@ -111,14 +117,10 @@ struct LineSplitter<R> {
     first_invalid: Option<usize>,
 }
 
-impl<R: BufRead> LineSplitter<R> {
-    fn new(input: R) -> Self {
-        Self {
-            input: BufReader::new(Utf8Reader::new(input)),
-            rest: Vec::new(),
-            ended: 0,
-            first_invalid: None,
-        }
+impl<'a> LineSplitter<'a> {
+    /// Waits for the first byte of the input.
+    fn new(input: impl BufRead + 'a) -> io::Result<Self> {
+        Ok(Self { input: decode_stream(input)?, rest: Vec::new(), ended: 0, first_invalid: None })
     }
 
     /// Reads the next line. Warns the user at the first line that others cannot read.
@@ -225,7 +227,7 @@ mod tests {
     use super::*;
 
     fn lines(text: &str) -> Vec<String> {
-        let mut input = LineSplitter::new(text.as_bytes());
+        let mut input = LineSplitter::new(text.as_bytes()).unwrap();
         let lines = std::iter::from_fn(|| input.next_line().unwrap());
         lines.map(|line| String::from_utf8(line.into()).unwrap()).collect()
     }
@@ -240,11 +242,11 @@ mod tests {
     fn utf16_is_decoded_and_the_first_invalid_line_is_reported() {
         let utf16: Vec<u8> =
             "\u{feff}Grüße\r\nĊ".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        let mut input = LineSplitter::new(&*utf16);
+        let mut input = LineSplitter::new(&*utf16).unwrap();
         assert_eq!(input.next_checked().unwrap().unwrap(), "Grüße");
         assert_eq!(input.next_checked().unwrap().unwrap(), "Ċ");
         assert_eq!((input.next_checked().unwrap(), input.first_invalid), (None, None));
-        let mut input = LineSplitter::new(&b"a\nK\xf6ln\n\xf6"[..]);
+        let mut input = LineSplitter::new(&b"a\nK\xf6ln\n\xf6"[..]).unwrap();
         while input.next_checked().unwrap().is_some() {}
         assert_eq!(input.first_invalid, Some(2));
     }

@@ -62,7 +62,7 @@ fn read_access_file(path: &Path) -> Result<String, String> {
     if expand_home(path).metadata().is_ok_and(|about| !about.is_file()) {
         return Err("is not a regular file: name a file that the server can read again".to_owned());
     }
-    text_file::read_commented(path, FILE_LEN_MAX, b"#").map_err(|error| error.to_string())
+    text_file::read(path, FILE_LEN_MAX).map_err(|error| error.to_string())
 }
 
 #[derive(Debug, Args)]

@@ -1,23 +1,19 @@
 //! Paragraphs and lists for a terminal.
 
-use kv_config::table::wrapped;
+use kv_config::table::wrapped_after;
 
-/// Wraps a paragraph without separating a number from its uncertainty or its unit. The paragraph must not contain
-/// control characters.
+/// Returns whether two words are a number with its uncertainty or its unit, which must stay on one line.
+fn are_tied(first: &str, second: &str) -> bool {
+    first == "±" || ["±", "%", "ms", "s.", "kB"].iter().any(|unit| second.starts_with(unit))
+}
+
+/// Wraps a paragraph without separating a number from its uncertainty or its unit.
 pub(crate) fn wrap(paragraph: &str, width: usize) -> String {
-    // Stands for a blank at which no line may end.
-    const TIE: &str = "\u{1}";
-    let tie = |text: String, gap: &str| text.replace(gap, &gap.replace(' ', TIE));
-    let tied = [" ± ", " %", " ms", " s.", " kB"].into_iter().fold(paragraph.to_owned(), tie);
-    wrapped(&tied, width).replace(TIE, " ")
+    wrapped_after("", paragraph, width, are_tied)
 }
 
 /// Formats a heading with one list item for each sentence.
 pub(crate) fn list(heading: &str, sentences: &[String], width: usize) -> String {
-    let mut text = wrap(heading, width);
-    for sentence in sentences {
-        let lines = wrap(sentence, width.saturating_sub(2));
-        text += &format!("- {}\n", lines.trim_end().replace('\n', "\n  "));
-    }
-    text
+    let items = sentences.iter().map(|sentence| wrapped_after("- ", sentence, width, are_tied));
+    wrap(heading, width) + &items.collect::<String>()
 }

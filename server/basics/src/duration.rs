@@ -1,4 +1,7 @@
 //! Durations in Go's format, which Consul's clients use: `15s`, `1m30s`, `500ms`.
+//!
+//! humantime cannot read them, because it refuses a fraction below one nanosecond. Clients in Python and JavaScript
+//! compute a `wait` as a float, and send all its digits.
 
 use core::time::Duration;
 
@@ -59,6 +62,7 @@ mod tests {
         ] {
             assert_eq!(parse(text), Some(Duration::from_millis(millis)), "{text}");
         }
+        assert_eq!(parse("9.987654209136963s").map(|wait| wait.as_millis()), Some(9_987));
         for text in
             ["", "5", "s", "-5s", "5 s", "5x", "1.2.3s", "5s3", "1e3s", "99999999999999999999999h"]
         {

@@ -24,7 +24,7 @@
 //! | [`names`], [`table`], [`terminal`] | readable names, tables, and escaping of untrusted text on a
 //! terminal |
 //! | [`output_file`] | atomic replacement of backups, reports and key files |
-//! | [`text_file`] | text files in any encoding and with any line ends |
+//! | [`text_file`] | text files with or without a byte-order mark, and with any line ends |
 
 pub mod advertised;
 pub mod answers;

@@ -38,22 +38,31 @@ pub fn height() -> usize {
 /// Wraps a paragraph at `width` columns; longer words are not split. The result ends with a line end.
 #[must_use]
 pub fn wrapped(paragraph: &str, width: usize) -> String {
-    let mut lines = String::new();
-    let mut column = 0;
-    for word in crate::program::rename(paragraph).split_whitespace() {
-        let len = word.chars().count();
-        if column > 0 && column + 1 + len > width {
-            lines.push('\n');
-            column = 0;
-        } else if column > 0 {
-            lines.push(' ');
-            column += 1;
-        }
-        lines.push_str(word);
-        column += len;
-    }
-    lines.push('\n');
-    lines
+    wrapped_after("", paragraph, width, |_, _| false)
+}
+
+/// Wraps a paragraph whose first line begins with `start`, and indents the other lines by the length of `start`. No line
+/// ends between two words for which `are_tied` is true. The result ends with a line end.
+#[must_use]
+pub fn wrapped_after(
+    start: &str,
+    paragraph: &str,
+    width: usize,
+    are_tied: fn(&str, &str) -> bool,
+) -> String {
+    const NO_BREAK: &str = "\u{a0}";
+    let paragraph = crate::program::rename(paragraph);
+    let words: Vec<&str> = paragraph.split_whitespace().collect();
+    let gap = |pair: &[&str]| if are_tied(pair[0], pair[1]) { NO_BREAK } else { " " };
+    let gaps = words.windows(2).map(gap).chain([""]);
+    let text: String = words.iter().zip(gaps).flat_map(|(word, gap)| [word, gap]).collect();
+    let indent = " ".repeat(start.len());
+    let options = textwrap::Options::new(width)
+        .initial_indent(start)
+        .subsequent_indent(&indent)
+        .break_words(false)
+        .word_splitter(textwrap::WordSplitter::NoHyphenation);
+    textwrap::fill(&text, options).replace(NO_BREAK, " ") + "\n"
 }
 
 /// Maximum width of a column that is never wrapped, with the blanks before it.
@@ -339,5 +348,7 @@ mod tests {
     fn paragraphs_break_between_words() {
         assert_eq!(wrapped("one two\nthree  four", 9), "one two\nthree\nfour\n");
         assert_eq!(wrapped("extraordinary words", 5), "extraordinary\nwords\n");
+        let item = wrapped_after("- ", "takes 5 ms in-memory", 9, |_, word| word == "ms");
+        assert_eq!(item, "- takes\n  5 ms\n  in-memory\n");
     }
 }

@@ -1,10 +1,11 @@
-//! Reads text files written by people, as editors and spreadsheets save them: with a byte-order mark or in
-//! UTF-16, with any line ends. All readers of such files go through this module and get plain UTF-8.
+//! Reads text files written by people, as editors and spreadsheets save them: in UTF-8, or in UTF-16 with a
+//! byte-order mark, and with any line ends. All readers of such files go through this module and get plain UTF-8.
 
 use std::fs::File;
 use std::io::{self, BufRead, Read};
 use std::path::{Path, PathBuf};
 
+use encoding_rs_io::DecodeReaderBytesBuilder;
 use rumormill_basics::owner::name_owner;
 use thiserror::Error;
 use zeroize::Zeroizing;
@@ -21,15 +22,12 @@ pub enum TextError {
         /// Largest size that is read, in bytes.
         max: u64,
     },
-    /// The bytes are neither UTF-8 nor UTF-16.
+    /// The bytes are neither UTF-8 nor UTF-16 with a byte-order mark.
     #[error("line {line} is not UTF-8: save the file as UTF-8")]
     NotUtf8 {
         /// First line that is not UTF-8, counted from 1.
         line: usize,
     },
-    /// The file is UTF-16, but contains an unpaired surrogate or half a code unit.
-    #[error("is UTF-16 with a broken character: save the file as UTF-8")]
-    BrokenUtf16,
 }
 
 /// Reads the file at `path` as text without a byte-order mark, with `\n` at each line end.
@@ -40,30 +38,6 @@ pub enum TextError {
 ///
 /// [`TextError`].
 pub fn read(path: &Path, len_max: u64) -> Result<String, TextError> {
-    decode(read_bytes(path, len_max)?)
-}
-
-/// Reads a file like [`read`], but accepts any encoding in comments, the lines that begin with one of
-/// `marks`. Comments that are not UTF-8 are blanked.
-///
-/// # Errors
-///
-/// [`TextError`].
-pub fn read_commented(path: &Path, len_max: u64, marks: &[u8]) -> Result<String, TextError> {
-    let mut bytes = read_bytes(path, len_max)?;
-    if detect_utf16(&bytes).is_none() && core::str::from_utf8(&bytes).is_err() {
-        let is_comment =
-            |line: &[u8]| line.trim_ascii_start().first().is_some_and(|it| marks.contains(it));
-        // No encoding in use has the byte of a line end within a longer character.
-        let comments = bytes.split_mut(|byte| *byte == b'\n').filter(|line| is_comment(line));
-        comments
-            .filter(|line| core::str::from_utf8(line).is_err())
-            .for_each(|line| line.fill(b' '));
-    }
-    decode(bytes)
-}
-
-fn read_bytes(path: &Path, len_max: u64) -> Result<Vec<u8>, TextError> {
     let too_large = TextError::TooLarge { max: len_max };
     let path = expand_home(path);
     let file = File::open(&path).map_err(|error| name_owner(&path, error))?;
@@ -77,7 +51,7 @@ fn read_bytes(path: &Path, len_max: u64) -> Result<Vec<u8>, TextError> {
     if bytes.len() as u64 > len_max {
         return Err(too_large);
     }
-    Ok(bytes)
+    decode(bytes)
 }
 
 /// Removes blanks and quotes around a value: a shell removes such quotes, but readers of environment files do
@@ -102,118 +76,41 @@ pub fn expand_home(path: &Path) -> PathBuf {
 ///
 /// # Errors
 ///
-/// [`TextError`], never [`TextError::Unreadable`].
+/// [`TextError::NotUtf8`].
 pub fn decode(bytes: Vec<u8>) -> Result<String, TextError> {
-    let Some((mark_len, unit)) = detect_utf16(&bytes) else {
-        let text = String::from_utf8(bytes).map_err(|error| {
-            let good = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-            TextError::NotUtf8 { line: line_after(good) }
-        })?;
-        return Ok(normalize_lines(text));
-    };
-    // Keys are read through here, too, so the undecoded copy is wiped.
-    let bytes = Zeroizing::new(bytes);
-    decode_utf16(&bytes[mark_len..], unit).map(normalize_lines)
-}
-
-/// Converts two bytes to a UTF-16 code unit.
-type DecodeUnit = fn([u8; 2]) -> u16;
-
-/// Detects UTF-16 and returns the length of its byte-order mark and its byte order. `None` for other text.
-const fn detect_utf16(start: &[u8]) -> Option<(usize, DecodeUnit)> {
-    match start {
-        [0xff, 0xfe, ..] => Some((2, u16::from_le_bytes)),
-        [0xfe, 0xff, ..] => Some((2, u16::from_be_bytes)),
-        // Text never has a zero as its first or second byte, except UTF-16 without a byte-order mark whose
-        // first character is ASCII.
-        [first, 0, ..] if *first != 0 => Some((0, u16::from_le_bytes)),
-        [0, second, ..] if *second != 0 => Some((0, u16::from_be_bytes)),
-        _ => None,
+    // Keys are read through here, too, so every copy but the result is wiped. Two bytes of UTF-16 become at most three of
+    // UTF-8, so the text is never reallocated, which would leave a copy behind.
+    let (bytes, mut buffer) = (Zeroizing::new(bytes), Zeroizing::new([0; 8192]));
+    let mut decoded = Vec::with_capacity(bytes.len() + bytes.len() / 2 + 8);
+    decoder().build_with_buffer(&bytes[..], &mut buffer[..])?.read_to_end(&mut decoded)?;
+    let text = String::from_utf8(decoded).map_err(|error| {
+        let good = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+        TextError::NotUtf8 { line: line_after(good) }
+    })?;
+    // Two kinds of damage pass as UTF-8. UTF-16 without a mark has zeros, and the decoder replaces a broken character
+    // of UTF-16.
+    let was_utf16 = matches!(bytes[..], [0xfe | 0xff, ..]);
+    match text.find(|it| it == '\0' || was_utf16 && it == char::REPLACEMENT_CHARACTER) {
+        Some(damage) => Err(TextError::NotUtf8 { line: line_after(&text.as_bytes()[..damage]) }),
+        None => Ok(normalize_lines(text)),
     }
 }
 
-/// Reader for input that is still being written, such as a pipe. Converts UTF-16 to UTF-8 and drops a
-/// byte-order mark; other bytes pass unchanged.
-#[derive(Debug)]
-pub struct Utf8Reader<R> {
-    input: R,
-    /// Whether the start of the input has been checked for a byte-order mark.
-    has_skipped_mark: bool,
-    unit: Option<DecodeUnit>,
-    /// Bytes read so far that do not make up a whole character yet.
-    partial: Vec<u8>,
-    /// Decoded text that has not been read by the caller yet.
-    decoded: io::Cursor<String>,
+/// Decodes input that is large or still being written, such as a pipe. The result has no byte-order mark, and UTF-16 has
+/// become UTF-8. All other bytes pass unchanged. The call waits for the first byte.
+pub fn decode_stream<'a>(mut input: impl BufRead + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
+    // The decoder waits for three bytes, and would hold back a short first line that somebody has typed.
+    Ok(match input.fill_buf()? {
+        [0xef | 0xfe | 0xff, ..] => Box::new(io::BufReader::new(decoder().build(input))),
+        _ => Box::new(input),
+    })
 }
 
-impl<R: BufRead> Utf8Reader<R> {
-    /// Reads `input`.
-    pub const fn new(input: R) -> Self {
-        let decoded = io::Cursor::new(String::new());
-        Self { input, has_skipped_mark: false, unit: None, partial: Vec::new(), decoded }
-    }
-
-    fn skip_mark(&mut self) -> io::Result<()> {
-        let start = self.input.fill_buf()?;
-        let (mark_len, unit) = match detect_utf16(start) {
-            Some((mark_len, unit)) => (mark_len, Some(unit)),
-            None if start.starts_with("\u{feff}".as_bytes()) => (3, None),
-            None => (0, None),
-        };
-        self.input.consume(mark_len);
-        (self.has_skipped_mark, self.unit) = (true, unit);
-        Ok(())
-    }
-
-    /// Decodes the next bytes of UTF-16 into `decoded`, which stays empty at the end of the input.
-    fn decode(&mut self, unit: DecodeUnit) -> io::Result<()> {
-        let broken = || io::Error::new(io::ErrorKind::InvalidData, TextError::BrokenUtf16);
-        let mut text = String::new();
-        while text.is_empty() {
-            let bytes = self.input.fill_buf()?;
-            let len = bytes.len();
-            if len == 0 && !self.partial.is_empty() {
-                return Err(broken());
-            }
-            if len == 0 {
-                break;
-            }
-            self.partial.extend_from_slice(bytes);
-            self.input.consume(len);
-            let mut units: Vec<u16> =
-                self.partial.as_chunks().0.iter().copied().map(unit).collect();
-            // The second half of a surrogate pair may not have arrived yet.
-            units.pop_if(|last| (0xd800..0xdc00).contains(last));
-            text = String::from_utf16(&units).map_err(|_| broken())?;
-            self.partial.drain(..units.len() * 2);
-        }
-        self.decoded = io::Cursor::new(text);
-        Ok(())
-    }
-}
-
-impl<R: BufRead> Read for Utf8Reader<R> {
-    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        if !self.has_skipped_mark {
-            self.skip_mark()?;
-        }
-        let Some(unit) = self.unit else { return self.input.read(buf) };
-        if self.decoded.position() == self.decoded.get_ref().len() as u64 {
-            self.decode(unit)?;
-        }
-        self.decoded.read(buf)
-    }
-}
-
-fn decode_utf16(bytes: &[u8], unit: DecodeUnit) -> Result<String, TextError> {
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    // Two bytes of UTF-16 become three of UTF-8 at most. With this capacity the text is never reallocated,
-    // which would leave an unwiped copy of a key behind.
-    let mut text = String::with_capacity(pairs.len() * 3);
-    for character in char::decode_utf16(pairs.iter().map(|&pair| unit(pair))) {
-        text.push(character.map_err(|_| TextError::BrokenUtf16)?);
-    }
-    if rest.is_empty() { Ok(text) } else { Err(TextError::BrokenUtf16) }
+fn decoder() -> DecodeReaderBytesBuilder {
+    let mut decoder = DecodeReaderBytesBuilder::new();
+    // Invalid UTF-8 must reach the caller, who can name the line.
+    decoder.utf8_passthru(true).strip_bom(true);
+    decoder
 }
 
 /// Number of the line that begins after `text`, counted from 1.
@@ -222,10 +119,7 @@ fn line_after(text: &[u8]) -> usize {
     1 + normalize_lines(text).matches('\n').count()
 }
 
-fn normalize_lines(mut text: String) -> String {
-    if text.starts_with('\u{feff}') {
-        text.remove(0);
-    }
+fn normalize_lines(text: String) -> String {
     if !text.contains('\r') {
         return text;
     }
@@ -251,15 +145,13 @@ mod tests {
     }
 
     #[test]
-    fn text_may_have_any_encoding_and_line_ends() {
+    fn text_may_have_a_byte_order_mark_and_any_line_ends() {
         let marked = format!("\u{feff}{TEXT}");
         let saved = [
             TEXT.as_bytes().to_vec(),
             marked.clone().into_bytes(),
             utf16_of(&marked, u16::to_le_bytes),
             utf16_of(&marked, u16::to_be_bytes),
-            utf16_of(TEXT, u16::to_le_bytes),
-            utf16_of(TEXT, u16::to_be_bytes),
             TEXT.replace('\n', "\r\n").into_bytes(),
             TEXT.replace('\n', "\r").into_bytes(),
             utf16_of(&marked.replace('\n', "\r\n"), u16::to_le_bytes),
@@ -271,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pipe_may_have_any_encoding_and_buffer_size() {
+    fn a_pipe_may_have_a_byte_order_mark_and_any_buffer_size() {
         const TEXT: &str = "Grüße 👩\u{200d}🚀\nĊ\n";
         let marked = format!("\u{feff}{TEXT}");
         let written = [
@@ -281,43 +173,40 @@ mod tests {
             utf16_of(&marked, u16::to_be_bytes),
         ];
         for bytes in written {
-            for size in [3, 4, 5, 100] {
+            for size in [1, 3, 4, 5, 100] {
                 let mut text = String::new();
                 let pieces = io::BufReader::with_capacity(size, &*bytes);
-                Utf8Reader::new(pieces).read_to_string(&mut text).unwrap();
+                decode_stream(pieces).unwrap().read_to_string(&mut text).unwrap();
                 assert_eq!(text, TEXT, "{size}: {bytes:02x?}");
             }
-            let half = &bytes[..bytes.len() - 1];
-            let read = Utf8Reader::new(half).read_to_end(&mut Vec::new());
-            assert_eq!(read.is_err(), bytes.contains(&0), "{bytes:02x?}");
         }
         let latin1 = b"K\xf6ln";
         let mut bytes = Vec::new();
-        Utf8Reader::new(&latin1[..]).read_to_end(&mut bytes).unwrap();
+        decode_stream(&latin1[..]).unwrap().read_to_end(&mut bytes).unwrap();
         assert_eq!(bytes, latin1);
     }
 
     #[test]
-    fn invalid_utf8_is_reported_with_its_line() {
-        let refusal = |bytes: &[u8]| decode(bytes.to_vec()).unwrap_err().to_string();
-        assert_eq!(
-            refusal(b"Wien\r\nM\xfcnchen\r\n"),
-            "line 2 is not UTF-8: save the file as UTF-8"
-        );
-        assert!(refusal(&[0xff, 0xfe, b'a', 0, b'b']).contains("UTF-16 with a broken character"));
+    fn a_short_first_line_does_not_wait_for_more_input() {
+        let (reader, mut writer) = io::pipe().unwrap();
+        io::Write::write_all(&mut writer, b"a\n").unwrap();
+        let mut lines = decode_stream(io::BufReader::new(reader)).unwrap().lines();
+        assert_eq!(lines.next().unwrap().unwrap(), "a");
     }
 
     #[test]
-    fn a_comment_may_be_in_any_encoding() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("comment");
-        // `节点` in GBK.
-        std::fs::write(&path, b"[N]\n ; \xbd\xda\xb5\xe3\n# \xc3\xbc\na=1\n").unwrap();
-        let read = read_commented(&path, 100, b";#").unwrap();
-        assert_eq!(read.lines().map(str::trim).collect::<Vec<_>>(), ["[N]", "", "# ü", "a=1"]);
-        std::fs::write(&path, b"# a\n\xbd=1\n").unwrap();
-        let refused = read_commented(&path, 100, b"#").unwrap_err().to_string();
-        assert!(refused.starts_with("line 2 is not UTF-8"), "{refused}");
+    fn other_encodings_are_refused_with_their_line() {
+        for (bytes, line) in [
+            (&b"Wien\r\nM\xfcnchen\r\n"[..], 2),
+            (b"\xef\xbb\xbfWien\nM\xfcnchen", 2),
+            // A comment in GBK.
+            (b"[N]\n\n; \xbd\xda\xb5\xe3\n", 3),
+            (b"\xff\xfea\0\n\0b", 2),
+            (&utf16_of("Wien", u16::to_le_bytes), 1),
+        ] {
+            let refusal = decode(bytes.to_vec()).unwrap_err().to_string();
+            assert_eq!(refusal, format!("line {line} is not UTF-8: save the file as UTF-8"));
+        }
     }
 
     #[test]
@@ -327,8 +216,8 @@ mod tests {
         let file = File::create(&path).unwrap();
         file.set_len(3 << 30).unwrap();
         assert!(matches!(read(&path, 1 << 20), Err(TextError::TooLarge { max: 0x10_0000 })));
-        file.set_len(3).unwrap();
-        assert_eq!(read(&path, 3).unwrap(), "\0\0\0");
+        std::fs::write(&path, "abc").unwrap();
+        assert_eq!(read(&path, 3).unwrap(), "abc");
         assert!(matches!(read(&path, 2), Err(TextError::TooLarge { .. })));
         // A device has no length, so it is read up to the limit.
         assert!(matches!(read(Path::new("/dev/zero"), 100), Err(TextError::TooLarge { .. })));

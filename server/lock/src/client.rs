@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use crate::http::{Reply, Request};
 use crate::servers::{Failure, ServerPool};
 use crate::tickets::{Ticket, Tickets};
-use crate::{ClientError, Datacenter, pem};
+use crate::{ClientError, Datacenter, text_file};
 
 /// Default timeout of a request, including retries at other servers.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -97,7 +97,7 @@ impl Client {
     ///
     /// If the file cannot be read, or if its first line is not a token.
     pub fn with_token_file(self, path: impl AsRef<Path>) -> io::Result<Self> {
-        let text = pem::to_ascii(std::fs::read(path)?);
+        let text = text_file::read(path.as_ref())?;
         let token = text.split(|byte| *byte == b'\n').next().unwrap_or_default().trim_ascii();
         if token.is_empty() || !token.iter().all(u8::is_ascii_graphic) {
             let why = "the first line of a token file must be the token: ASCII letters, digits and signs without blanks";

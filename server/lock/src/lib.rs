@@ -53,6 +53,7 @@ mod lock;
 mod old_server;
 mod servers;
 mod session;
+mod text_file;
 mod tickets;
 mod tree;
 
@@ -61,8 +62,6 @@ mod tree;
 pub mod connector;
 #[doc(hidden)]
 pub mod download;
-#[doc(hidden)]
-pub mod pem;
 #[cfg(feature = "tls")]
 #[doc(hidden)]
 pub mod tls;

@@ -9,7 +9,7 @@ use crate::cli::client;
 use crate::cli::environment::SERVERS;
 
 /// Maximum length of a line outside tables.
-const WIDTH: usize = 120;
+const WIDTH: usize = 114;
 
 pub(super) const GENERATED: &str = "<!-- Generated from the source. To update: RUMORMILL_REWRITE=1 cargo test --workspace --bin kv-demo reference -->\n";
 
@@ -45,21 +45,11 @@ pub(super) fn inline(text: &str) -> String {
 
 /// Wraps Markdown. The first line begins with `start`, and later lines are indented by its length.
 pub(super) fn wrap(start: &str, markdown: &str) -> String {
-    let mut lines = vec![start.to_owned()];
-    for (index, word) in markdown.split_whitespace().enumerate() {
-        let line = lines.last_mut().unwrap();
-        // A line that begins with such a word would begin a list or a heading.
-        let is_marker =
-            ["-", "+", "#"].contains(&word) || word.trim_end_matches('.').parse::<u32>().is_ok();
-        if index == 0 {
-            line.push_str(word);
-        } else if line.len() + 1 + word.len() <= WIDTH - if is_marker { 0 } else { 6 } {
-            line.extend([" ", word]);
-        } else {
-            lines.push(format!("{}{word}", " ".repeat(start.len())));
-        }
-    }
-    lines.join("\n") + "\n"
+    // A line that begins with such a word would begin a list or a heading.
+    let is_marker = |_: &str, word: &str| {
+        ["-", "+", "#"].contains(&word) || word.trim_end_matches('.').parse::<u32>().is_ok()
+    };
+    kv_config::table::wrapped_after(start, markdown, WIDTH, is_marker)
 }
 
 /// Formats a flag as an item of a list.

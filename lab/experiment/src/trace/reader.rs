@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
-use kv_config::text_file::{self, TextError};
+use kv_config::text_file;
 use kv_config::{Mode, Place};
 
 use super::{Event, RumorTag, TraceFormat, thesis_log};
@@ -17,10 +17,6 @@ use super::{Event, RumorTag, TraceFormat, thesis_log};
 /// The longest lines written by a node list the rumours of one datagram. At three bytes or more each, 65 507 bytes
 /// contain fewer than 22 000 copies, and a rumour takes at most 32 bytes of the line.
 pub(crate) const LINE_LEN_MAX: usize = 1 << 20;
-
-/// Maximum length in bytes of a trace that an editor has saved in UTF-16 or with other line ends. Such a file is
-/// converted as a whole.
-const SAVED_LEN_MAX: u64 = 256 << 20;
 
 /// Trace of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,8 +58,10 @@ pub enum TraceProblem {
     /// A line is longer than [`LINE_LEN_MAX`].
     #[error("longer than {LINE_LEN_MAX} bytes, which no line of a trace is: remove the file")]
     LineTooLong,
-    /// A line is not UTF-8.
-    #[error("not UTF-8, as every trace is: remove the file")]
+    /// A line is not UTF-8, or the lines do not end with line feeds.
+    #[error(
+        "not UTF-8 with line feeds, as every trace is: save the file in that form, or remove it"
+    )]
     NotText,
     /// A line of a JSON trace is not an event.
     #[error("not an event ({reason}): remove the line or the file")]
@@ -94,16 +92,8 @@ pub fn read(path: &Path) -> Result<Trace, TraceError> {
     let stem = path.file_stem().unwrap_or_default().to_string_lossy();
     let read = || {
         let unreadable = |reason| at(None, TraceProblem::Unreadable { reason });
-        let mut file = BufReader::new(File::open(path).map_err(unreadable)?);
-        if was_converted(file.fill_buf().map_err(unreadable)?) {
-            let text = text_file::read(path, SAVED_LEN_MAX);
-            let text = text.map_err(|bad| match bad {
-                TextError::Unreadable(reason) => unreadable(reason),
-                bad => unreadable(io::Error::other(bad)),
-            })?;
-            return parse(&stem, text.as_bytes());
-        }
-        parse(&stem, file)
+        let file = BufReader::new(File::open(path).map_err(unreadable)?);
+        parse(&stem, text_file::decode_stream(file).map_err(unreadable)?)
     };
     read().map_err(|mut error| {
         error.place.file = Some(path.to_owned());
@@ -122,12 +112,6 @@ pub(crate) fn is_trace_file(path: &Path) -> bool {
     let start = String::from_utf8_lossy(&start);
     is_read
         && (start.contains(thesis_log::START) || start.replace(' ', "").contains(r#""ev":"node""#))
-}
-
-/// Returns whether the beginning of a file shows UTF-16 or line ends without a line feed.
-fn was_converted(start: &[u8]) -> bool {
-    start.iter().take(2).any(|byte| matches!(byte, 0 | 0xfe | 0xff))
-        || start.contains(&b'\r') && !start.contains(&b'\n')
 }
 
 /// Parses a trace. `node` is the name of the node, unless the trace contains it.
@@ -149,6 +133,12 @@ pub fn parse(node: &str, input: impl BufRead) -> Result<Trace, TraceError> {
     let mut message_ids = BTreeMap::new();
     loop {
         match lines.next()? {
+            // UTF-16 without a mark, or carriage returns as line ends, would otherwise pass as a trace without events.
+            TraceLine::Complete(line, _) | TraceLine::Torn(line)
+                if is_first && line.trim_end().trim_end_matches('\0').contains(['\0', '\r']) =>
+            {
+                return Err(at(Some(1), TraceProblem::NotText));
+            }
             // Editors may leave empty lines.
             TraceLine::Complete("", _) => {}
             TraceLine::Complete(line, number) => {
@@ -373,15 +363,18 @@ mod tests {
         for saved in [
             marked.clone().into_bytes(),
             utf16(&marked, u16::to_le_bytes),
-            utf16(&text, u16::to_be_bytes),
+            utf16(&marked, u16::to_be_bytes),
             text.replace('\n', "\r\n").into_bytes(),
-            text.replace('\n', "\r").into_bytes(),
             text.replace('\n', " \n\n").into_bytes(),
             format!("\n{text}").into_bytes(),
             text.trim_end().as_bytes().to_vec(),
         ] {
             std::fs::write(&path, &saved).unwrap();
             assert_eq!(read(&path).unwrap(), trace, "{}", saved.escape_ascii());
+        }
+        for saved in [utf16(&text, u16::to_be_bytes), text.replace('\n', "\r").into_bytes()] {
+            std::fs::write(&path, &saved).unwrap();
+            assert!(matches!(read(&path).unwrap_err().problem, TraceProblem::NotText));
         }
     }
 

@@ -24,13 +24,7 @@ pub(super) fn read_file(text: &str) -> Result<Table<'_>, ConfigError> {
         let reason = "too many brackets lie within each other here".to_owned();
         return Err(Problem::MalformedToml { reason }.at(text, place..place));
     }
-    let file = DeTable::parse(text).map_err(|error| {
-        let line = error.span().map(|span| Place::line_at(text, span.start));
-        match line.and_then(|line| typeset_near(text, line)) {
-            Some((line, reason)) => Problem::MalformedToml { reason }.on_line(Some(line)),
-            None => malformed(text, &error),
-        }
-    })?;
+    let file = DeTable::parse(text).map_err(|error| malformed(text, &error))?;
     let file = Table { text, span: file.span(), entries: file.into_inner() };
     file.check_keys(&["defaults", "nodes", "servers"], &[])?;
     Ok(file)
@@ -75,35 +69,6 @@ pub(super) fn read_node(name: &str, node: &Table<'_>) -> Result<NodeFile, Config
         tags: tags.into_iter().map(|(key, Lenient(value))| Tag { key, value }).collect(),
         ..NodeFile::new(name, bind)
     })
-}
-
-/// Finds an error of typesetting in a line or the one above. The parser takes an unknown character for a
-/// value, and complains only about the text that follows.
-fn typeset_near(text: &str, line: usize) -> Option<(usize, String)> {
-    let found = |line: usize| Some((line, typeset(text.lines().nth(line.checked_sub(1)?)?)?));
-    found(line).or_else(|| found(line - 1))
-}
-
-/// Detects lines copied from a web page or text processor, whose characters only look like those of TOML.
-fn typeset(line: &str) -> Option<String> {
-    if line.trim_start().starts_with("```") {
-        return Some("this line is Markdown: leave it out".to_owned());
-    }
-    let plain = |found: char| match found {
-        '\u{201c}'..='\u{201f}' | '\u{ab}' | '\u{bb}' => Some("a quote (\")"),
-        '\u{2018}'..='\u{201b}' => Some("a quote (')"),
-        '\u{200b}' | '\u{feff}' => Some("nothing"),
-        _ => (found.is_whitespace() && !found.is_ascii()).then_some("a blank"),
-    };
-    // Such characters are valid within strings and comments.
-    let mut is_text = false;
-    let mut code = line.chars().take_while(|&letter| letter != '#').filter(|&letter| {
-        is_text ^= letter == '"';
-        !is_text
-    });
-    let (found, meant) = code.find_map(|found| Some((found, plain(found)?)))?;
-    let code = u32::from(found);
-    Some(format!("the character U+{code:04X} is no part of TOML: put {meant} in its place"))
 }
 
 /// Converts an error of the parser, with its line.
@@ -472,19 +437,10 @@ bind = "0.0.0.0:1"
             ),
             ("[defaults]\nfanout = -1", "line 2: not a usable TOML file: invalid value"),
             ("[defaults]\nfanout = \"few\"", "line 2: not a usable TOML file: invalid type"),
-            ("```toml\n[nodes.N]", "line 1: not a usable TOML file: this line is Markdown"),
-            (
-                "[nodes.N]\nbind =\u{a0}\"[::1]:1\"",
-                "line 2: not a usable TOML file: the character U+00A0 is no part of TOML: put a blank in",
-            ),
-            (
-                "[nodes.N]\nbind = \u{201c}[::1]:1\u{201d}",
-                "line 2: not a usable TOML file: the character U+201C is no part of TOML: put a quote",
-            ),
-            (
-                "[nodes.N]\njoin = [\u{a0}\n\"a:1\"]",
-                "line 2: not a usable TOML file: the character U+00A0 is no part of TOML",
-            ),
+            ("```toml\n[nodes.N]", "line 1: not a usable TOML file"),
+            ("[nodes.N]\nbind =\u{a0}\"[::1]:1\"", "line 2: not a usable TOML file"),
+            ("[nodes.N]\nbind = \u{201c}[::1]:1\u{201d}", "line 2: not a usable TOML file"),
+            ("[nodes.N]\njoin = [\u{a0}\n\"a:1\"]", "line 2: not a usable TOML file"),
             ("# a\u{a0}b\nbind = ", "line 2: not a usable TOML file: string values must"),
             (
                 "[nodes.N]\njoin = 1",

@@ -241,7 +241,7 @@ fn located(mut node: NodeFile, path: &Path) -> NodeFile {
 }
 
 fn read_text(path: &Path) -> Result<String, ConfigError> {
-    text_file::read_commented(path, FILE_LEN_MAX, b";#").map_err(|error| match error {
+    text_file::read(path, FILE_LEN_MAX).map_err(|error| match error {
         TextError::Unreadable(reason) if reason.kind() == io::ErrorKind::NotFound => {
             Problem::Missing.nowhere()
         }

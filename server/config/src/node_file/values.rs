@@ -62,7 +62,7 @@ pub fn pause(text: &str) -> Result<u32, String> {
 
 /// Parses a duration such as `500ms`, `0.5s`, `1m30s` or `500` (milliseconds), from 1 ms to 24 h.
 pub fn millis(text: &str) -> Result<u32, String> {
-    let sum = text.trim().parse().ok().or_else(|| sum_of_parts(text.trim()));
+    let sum = text.trim().parse().ok().or_else(|| millis_with_unit(text));
     let millis =
         sum.ok_or_else(|| format!("`{text}` is not a duration: write it as 500ms, 0.5s or 1m30s"))?;
     // No setting of this kind is sensibly longer than a day.
@@ -77,7 +77,7 @@ pub fn millis(text: &str) -> Result<u32, String> {
 ///
 /// A unit is required, because a number alone could mean anything from milliseconds to days.
 pub fn retention(text: &str) -> Result<Duration, String> {
-    let millis = sum_of_parts(text.trim()).ok_or_else(|| {
+    let millis = millis_with_unit(text).ok_or_else(|| {
         format!("`{text}` is not a duration with a unit: write it as 90m, 24h or 10d")
     })?;
     if !(1_000.0..=3_650.0 * 86_400_000.0).contains(&millis) {
@@ -86,26 +86,12 @@ pub fn retention(text: &str) -> Result<Duration, String> {
     Ok(Duration::from_secs_f64(millis / 1_000.0))
 }
 
-/// Adds up numbers with units, such as `1m30s`, in milliseconds.
-fn sum_of_parts(mut text: &str) -> Option<f64> {
-    let mut sum = 0.0;
-    while !text.is_empty() {
-        let (number, rest) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.')?);
-        let rest = rest.trim_start();
-        let (unit, rest) =
-            rest.split_at(rest.find(|c: char| !c.is_alphabetic()).unwrap_or(rest.len()));
-        let factor = match unit {
-            "ms" => 1.0,
-            "s" => 1_000.0,
-            "m" | "min" => 60_000.0,
-            "h" => 3_600_000.0,
-            "d" => 86_400_000.0,
-            _ => return None,
-        };
-        sum += number.parse::<f64>().ok()? * factor;
-        text = rest.trim_start();
-    }
-    Some(sum)
+/// Parses numbers with units, such as `1m30s`, into milliseconds.
+fn millis_with_unit(text: &str) -> Option<f64> {
+    // humantime panics at a sum of exactly 2^64 seconds. No real setting has as many digits as such a sum needs.
+    let is_short = text.bytes().filter(u8::is_ascii_digit).count() < 16;
+    let duration = is_short.then(|| humantime::parse_duration(text))?.ok()?;
+    Some(duration.as_secs_f64() * 1_000.0)
 }
 
 #[cfg(test)]
@@ -139,7 +125,9 @@ mod tests {
     fn a_retention_needs_a_unit_and_may_last_for_days() {
         assert_eq!(retention("10d"), Ok(Duration::from_secs(864_000)));
         assert_eq!(retention("1d 12h"), retention("36h"));
-        for text in ["", "86400", "500ms", "0s", "3651d", "-1d", "a week"] {
+        for text in
+            ["", "86400", "500ms", "0s", "3651d", "-1d", "a week", "18446744073709551615s1000ms"]
+        {
             assert!(retention(text).is_err(), "{text}");
         }
     }

@@ -1,23 +1,21 @@
 //! The PEM files of TLS servers and clients, and the errors about them.
 
-use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use rustls::RootCertStore;
-use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use thiserror::Error;
 
 use super::crypto_provider;
-use crate::pem::{restore_lines, to_ascii};
+use crate::text_file;
 
 /// Expected contents of the files, as named in errors.
 const CERT: &str = "certificate";
 const KEY: &str = "private key";
 
-/// PEM files with the certificate chain and the private key of a port or a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsFiles {
     /// File with the certificate chain.
@@ -47,12 +45,22 @@ pub enum TlsError {
         source: io::Error,
     },
     /// A file has other content.
-    #[error("{} has no {what} in PEM: name the file that begins with -----BEGIN, or convert DER and PKCS #12 with openssl", path.display())]
+    #[error("{} has no {what} in PEM: name the file that begins with -----BEGIN, without indentation, or convert DER and PKCS #12 with openssl", path.display())]
     Other {
         /// Path of the file.
         path: PathBuf,
         /// Expected content.
         what: &'static str,
+    },
+    /// A block of PEM is malformed. The parser's own message is left out, because it can quote a private key.
+    #[error("{}, line {line}: the {what} is not valid PEM: keep the line breaks as openssl writes them, with -----BEGIN and -----END on lines of their own", path.display())]
+    Malformed {
+        /// Path of the file.
+        path: PathBuf,
+        /// Expected content.
+        what: &'static str,
+        /// The line at which the parser gave up, counted from 1.
+        line: usize,
     },
     /// The private key is encrypted.
     #[error(
@@ -116,12 +124,12 @@ impl From<TlsError> for io::Error {
 pub(super) fn read_pair(files: &TlsFiles) -> Result<CertifiedKey, TlsError> {
     let certs = read_certificates(&files.cert)?;
     let text = read(&files.key, KEY)?;
-    let key = PrivateKeyDer::from_pem_slice(&text).map_err(|_| {
+    let key = parse::<PrivateKeyDer<'_>>(&files.key, KEY, &text).map_err(|error| {
         // Both formats of PEM mark encryption in a header.
         let is_encrypted = text.windows(9).any(|word| word == b"ENCRYPTED");
-        let path = files.key.clone();
-        if is_encrypted { TlsError::Encrypted(path) } else { TlsError::Other { path, what: KEY } }
-    })?;
+        if is_encrypted { TlsError::Encrypted(files.key.clone()) } else { error }
+    });
+    let key = key?.swap_remove(0);
     let pair = CertifiedKey::from_der(certs, key, &crypto_provider());
     pair.map_err(|source| TlsError::Unfit { files: files.clone(), source })
 }
@@ -151,13 +159,25 @@ pub fn read_authorities(path: &Path) -> io::Result<RootCertStore> {
 }
 
 fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let certs = CertificateDer::pem_slice_iter(&read(path, CERT)?).collect::<Result<Vec<_>, _>>();
-    let certs = certs.ok().filter(|certs| !certs.is_empty());
-    certs.ok_or_else(|| TlsError::Other { path: path.to_owned(), what: CERT })
+    parse(path, CERT, &read(path, CERT)?)
+}
+
+/// Parses all blocks of one kind, of which there must be at least one.
+fn parse<T: PemObject>(path: &Path, what: &'static str, text: &[u8]) -> Result<Vec<T>, TlsError> {
+    let (path, mut rest) = (path.to_owned(), text);
+    match T::pem_reader_iter(&mut rest).collect::<Result<Vec<_>, _>>() {
+        Ok(blocks) if blocks.is_empty() => Err(TlsError::Other { path, what }),
+        Ok(blocks) => Ok(blocks),
+        Err(_) => {
+            let parsed = &text[..text.len() - rest.len()];
+            let line = parsed.split_inclusive(|byte| *byte == b'\n').count();
+            Err(TlsError::Malformed { path, what, line })
+        }
+    }
 }
 
 fn read(path: &Path, what: &'static str) -> Result<Vec<u8>, TlsError> {
-    let bytes = fs::read(path).map_err(|source| match path.exists() {
+    let bytes = text_file::read(path).map_err(|source| match path.exists() {
         true => TlsError::Unreadable { path: path.to_owned(), source },
         false => TlsError::Missing { what },
     })?;
@@ -167,38 +187,44 @@ fn read(path: &Path, what: &'static str) -> Result<Vec<u8>, TlsError> {
             io::Error::other("it is not a regular file: name a file that can be read again");
         return Err(TlsError::Unreadable { path: path.to_owned(), source });
     }
-    Ok(restore_lines(&to_ascii(bytes)))
+    Ok(bytes)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
+    const BLOCK: &str = "-----BEGIN CERTIFICATE-----\nAQID\nBAUG\n-----END CERTIFICATE-----\n";
+
     #[test]
-    fn pem_files_may_be_utf16_or_have_a_byte_order_mark() {
-        let text = "-----BEGIN";
-        let utf16 = |unit: fn(u16) -> [u8; 2]| -> Vec<u8> {
-            "\u{feff}-----BEGIN".encode_utf16().flat_map(unit).collect()
-        };
-        for bytes in [
-            text.into(),
-            format!("\u{feff}{text}").into_bytes(),
-            utf16(u16::to_le_bytes),
-            utf16(u16::to_be_bytes),
-        ] {
-            assert_eq!(to_ascii(bytes), text.as_bytes());
+    fn pem_files_may_have_a_byte_order_mark() {
+        let path = std::env::temp_dir().join(format!("rumormill-mark-{}.pem", std::process::id()));
+        let marked = format!("\u{feff}{}", BLOCK.replace('\n', "\r\n"));
+        let utf16 = |unit: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(unit).collect();
+        for bytes in [marked.clone().into_bytes(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)]
+        {
+            fs::write(&path, bytes).unwrap();
+            assert_eq!(*read_certificates(&path).unwrap()[0], [1, 2, 3, 4, 5, 6]);
         }
+        fs::remove_file(&path).unwrap();
     }
 
     #[test]
-    fn pem_files_may_have_lost_their_lines() {
-        let block = "-----BEGIN CERTIFICATE-----\nAQID\nBAUG\n-----END CERTIFICATE-----\n";
-        let chain = format!("Bag Attributes\n  friendlyName: a\n{block}{block}");
-        for line_end in ["\n", "\n    ", " ", "\\n", "\\r\\n", ""] {
-            let text = restore_lines(chain.replace('\n', line_end).as_bytes());
-            let certs = CertificateDer::pem_slice_iter(&text).map(|cert| cert.unwrap().to_vec());
-            assert_eq!(certs.collect::<Vec<_>>(), [[1, 2, 3, 4, 5, 6]; 2], "{line_end:?}");
+    fn pem_that_has_lost_its_lines_is_refused_without_its_text() {
+        let refuse = |text: &str| {
+            let parsed = parse::<CertificateDer<'_>>(Path::new("a.pem"), CERT, text.as_bytes());
+            parsed.unwrap_err().to_string()
+        };
+        for line_end in [" ", "\\n", ""] {
+            let refusal = refuse(&format!("{BLOCK}{}", BLOCK.replace('\n', line_end)));
+            assert!(
+                refusal.starts_with("a.pem, line 5: ") && !refusal.contains("AQID"),
+                "{refusal}"
+            );
         }
+        assert!(refuse(&format!("  {BLOCK}")).contains("without indentation"));
     }
 
     #[test]

@@ -110,7 +110,7 @@ impl ParsedNetwork {
     ///
     /// [`EdgeListError`] if the file does not contain a valid graph.
     pub fn from_file(path: &Path, fit: Fit) -> Result<Self, EdgeListError> {
-        let text = text_file::read_commented(path, FILE_LEN_MAX, b"#%;").map_err(|error| {
+        let text = text_file::read(path, FILE_LEN_MAX).map_err(|error| {
             let problem = text::explain(path, error);
             EdgeListError { path: path.to_owned(), line: None, problem }
         })?;
