@@ -10,7 +10,7 @@ use std::sync::mpsc::{self, Receiver};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use kv_admin::members::{NodeClient, RequestError};
+use kv_admin::client::{NodeClient, RequestError};
 use kv_admin::services::{self, RENEW_EVERY, ServiceDefinition};
 use kv_config::child::{self, Job, POLL_INTERVAL, Signal};
 #[cfg(target_os = "linux")]

@@ -29,7 +29,7 @@ impl Screen {
     pub(crate) fn open() -> io::Result<Self> {
         let is_over = Arc::new(AtomicBool::new(false));
         let signal = Arc::clone(&is_over);
-        signals::on_end(move || signal.store(true, Ordering::Relaxed))?;
+        signals::on_stop(move |_| signal.store(true, Ordering::Relaxed))?;
         // From here on, dropping the value restores the terminal.
         let screen = Self { keys: keys::Keys::open(), is_over };
         io::stdout().write_all(BEGIN.as_bytes())?;

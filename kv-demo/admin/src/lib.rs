@@ -2,7 +2,7 @@
 //!
 //! | module | commands |
 //! |---|---|
-//! | `client` | none: the HTTP client of all others |
+//! | [`client`] | none: the HTTP client of all others |
 //! | [`members`] | `members`, `rtt` |
 //! | [`kv`] | `kv`, also at a cell |
 //! | [`routing`] | none: explains why a command cannot work at an address |
@@ -13,7 +13,7 @@
 //! | [`top`] | `top` |
 //! | [`watch`] | `members --watch`, and handlers that run for each change |
 
-mod client;
+pub mod client;
 pub mod connection;
 pub mod doctor;
 pub mod kv;

@@ -10,7 +10,7 @@ use kv_config::table::{Column, Sheet, width};
 use kv_config::tag::{Tag, format_tags, has_tags};
 use kv_config::terminal::{escape, escape_json, notify_if_slow};
 
-pub use crate::client::{NodeClient, RequestError};
+use crate::client::{NodeClient, RequestError};
 use crate::watch::Watch;
 
 /// Output format.
@@ -212,9 +212,10 @@ pub(crate) fn format_duration(ms: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use kv_config::SeedAddr;
     use kv_config::answers::ChangeKind;
+
+    use super::*;
 
     fn member(name: &str, state: &str, rumormill: bool) -> MemberView {
         MemberView {

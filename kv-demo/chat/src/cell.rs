@@ -42,7 +42,7 @@ pub fn run(client: &Client, group: &str, name: &str, is_json: bool) -> Result<()
         prompt::restore();
         std::process::exit(EXIT_INTERRUPTED);
     };
-    let handled = signals::on_end(on_signal);
+    let handled = signals::on_stop(move |_| on_signal());
     handled.map_err(|source| ChatError::System { what: "handle signals", source })?;
     let writer = u64::from_ne_bytes(rumormill_mio::entropy().map_err(system)?);
     let prefix = format!("chat/{group}/");

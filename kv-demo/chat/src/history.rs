@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
+use rumormill::codec::{Malformed, Reader, Write as _};
 use rumormill_group::Peer;
-use rumormill_group::codec::{Malformed, Reader, Write as _};
 
 /// Maximum number of lines kept.
 pub(crate) const LINES_MAX: usize = 200;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use rumormill::codec::Malformed;
 use rumormill::{Instant, NodeName};
-use rumormill_group::codec::Malformed;
 use rumormill_group::multicast::{Multicast, Refused};
 use rumormill_group::{Machine, Output, Peer};
 use rumormill_sim::Ratio;

@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use kv_admin::members::{MembersFormat, NodeClient};
+use kv_admin::client::NodeClient;
+use kv_admin::members::MembersFormat;
 use kv_cell::backup::{self, is_standard_stream};
 use kv_config::SeedAddr;
 use kv_config::terminal::notify_if_slow;

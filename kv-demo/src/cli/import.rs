@@ -163,9 +163,9 @@ impl ImportArgs {
         };
         let ends = Arc::new(AtomicBool::new(false));
         let switches = Arc::new(AtomicBool::new(self.switch));
-        signals::on_end({
+        signals::on_stop({
             let ends = Arc::clone(&ends);
-            move || ends.store(true, Ordering::Relaxed)
+            move |_| ends.store(true, Ordering::Relaxed)
         })?;
         if !self.switch {
             println!("Press Enter to switch over, Ctrl-C to end.");

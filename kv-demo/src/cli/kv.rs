@@ -6,9 +6,9 @@ use std::io::{self, IsTerminal as _, Read as _, StdoutLock, Write as _};
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
+use kv_admin::client::{NodeClient, RequestError};
 use kv_admin::connection::http_flag;
 use kv_admin::kv::{KvError, OtherStore, Store, StoreKind, find_elsewhere, json};
-use kv_admin::members::{NodeClient, RequestError};
 use kv_admin::routing::{explain_isolation, needs_node};
 use kv_config::SeedAddr;
 use kv_config::exit::NegativeAnswer;

@@ -3,8 +3,9 @@
 use std::io;
 
 use clap::Args;
+use kv_admin::client::{NodeClient, RequestError};
 use kv_admin::leader;
-use kv_admin::members::{MembersFormat, NodeClient, RequestError};
+use kv_admin::members::MembersFormat;
 use kv_config::answers::LeaderQuery;
 use kv_node::node::Algorithm;
 

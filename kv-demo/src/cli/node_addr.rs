@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use kv_admin::members::NodeClient;
+use kv_admin::client::NodeClient;
 use kv_admin::routing::explain_missing_node;
 use kv_config::SeedAddr;
 use kv_config::port_diagnosis;

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use kv_admin::members::{MembersFormat, NodeClient, RequestError};
+use kv_admin::client::{NodeClient, RequestError};
+use kv_admin::members::MembersFormat;
 use kv_admin::services::{self, HealthCheck, ServiceDefinition};
 use kv_config::SeedAddr;
 use kv_config::tag::Tag;

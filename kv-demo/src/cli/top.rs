@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
 use clap::Args;
-use kv_admin::members::NodeClient;
+use kv_admin::client::NodeClient;
 use kv_admin::top;
 use kv_cell::operate::{self, Format};
 use kv_config::program::rename;

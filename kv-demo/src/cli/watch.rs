@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use kv_admin::members::{MembersFormat, NodeClient, RequestError};
+use kv_admin::client::{NodeClient, RequestError};
+use kv_admin::members::MembersFormat;
 use kv_admin::watch::{Handler, TIME_LIMIT, Watch};
 use kv_config::tag::Tag;
 

@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use kv_admin::members::NodeClient;
+use kv_admin::client::NodeClient;
 use kv_node::disk::{Disk, DiskError, Fsync};
 
 use crate::common::{Cell, Dir, Node, binary, refusal, wait_for};

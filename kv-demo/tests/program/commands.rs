@@ -53,7 +53,7 @@ fn keys_are_written_read_listed_and_watched_at_a_node() {
     let addr = node.http.to_string();
     check_kv(&addr);
     // More keys than a node lists at once.
-    let client = kv_admin::members::NodeClient::new(node.http);
+    let client = kv_admin::client::NodeClient::new(node.http);
     let keys: Vec<_> = (0..1_002).map(|number| format!("many/{number:04} +")).collect();
     keys.iter().for_each(|key| client.add(key, "").unwrap());
     let listed = output(binary().args(["kv", "list", "many/", "--http", &addr]));

@@ -1,9 +1,10 @@
 //! Leader election: by each node's own view, and by a majority.
 
-use crate::common::{Dir, Node, binary, misuse, refusal, wait_for};
-use kv_admin::members::NodeClient;
+use kv_admin::client::NodeClient;
 use kv_config::answers::{BasisView, LeaderQuery, LeaderView};
 use kv_node::node::Algorithm;
+
+use crate::common::{Dir, Node, binary, misuse, refusal, wait_for};
 
 fn leader(node: &Node) -> LeaderView {
     NodeClient::new(node.http).leader(&LeaderQuery::default(), None).unwrap()

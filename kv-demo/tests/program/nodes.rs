@@ -3,8 +3,9 @@
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 
-use crate::common::{Dir, Node, binary, free_ports, lenient_http, strict_http, wait_for};
 use kv_config::answers::ChangeKind;
+
+use crate::common::{Dir, Node, binary, free_ports, lenient_http, strict_http, wait_for};
 
 #[test]
 fn a_value_written_at_one_node_is_read_at_another_and_a_delete_stays() {
@@ -477,7 +478,7 @@ fn a_node_runs_on_when_its_output_is_full() {
     let mut node = binary();
     node.args(["node", "--bind", &gossip, "--http", &http]).stdout(full);
     let mut process = node.stderr(std::process::Stdio::null()).spawn().unwrap();
-    let client = kv_admin::members::NodeClient::new(http.parse::<SocketAddr>().unwrap());
+    let client = kv_admin::client::NodeClient::new(http.parse::<SocketAddr>().unwrap());
     let live = wait_for("the node answers, or has ended", || match process.try_wait().unwrap() {
         Some(_) => Some(None),
         None => client.members().ok().map(|view| Some(view.live)),

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use kv_admin::members::NodeClient;
+use kv_admin::client::NodeClient;
 use kv_config::answers::{ChangeKind, StatusView};
 
 use crate::common::{Cell, Dir, Node, binary, lenient_http, strict_http, wait_for};

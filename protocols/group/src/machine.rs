@@ -7,7 +7,7 @@ use core::fmt;
 use bytes::Bytes;
 use rumormill::{BootEpoch, Instant, NAME_LEN_MAX, NodeName};
 
-use crate::codec::{Malformed, Reader, Write as _};
+use rumormill::codec::{Malformed, Reader, Write as _};
 
 /// One boot of a member.
 ///

@@ -24,7 +24,7 @@ use chacha20::ChaCha8Rng;
 use chacha20::rand_core::{Rng as _, SeedableRng as _};
 use rumormill::{Instant, NAME_LEN_MAX, NodeName};
 
-use crate::codec::{Malformed, Reader, Write as _};
+use rumormill::codec::{Malformed, Reader, Write as _};
 
 /// Interval of a leader's heartbeats.
 pub const BEAT_EVERY: Duration = Duration::from_millis(150);

@@ -1,8 +1,8 @@
 //! Wire format of key rotation: the coordinator sends a command for each step, and every member answers it.
 
+use rumormill::codec::{Malformed, Reader, Write as _};
 use rumormill::{Key, Keyring, KeyringError};
 use rumormill_group::Peer;
-use rumormill_group::codec::{Malformed, Reader, Write as _};
 
 /// Version of the message format. Messages of other versions are refused.
 const VERSION: u8 = 1;

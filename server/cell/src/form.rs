@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::codec::{Malformed, Reader, Write as _};
+use rumormill::codec::{Malformed, Reader, Write as _};
 
 pub(crate) type Read<T> = Result<T, Malformed>;
 
@@ -37,7 +37,7 @@ macro_rules! form {
             }
 
             fn read(
-                reader: &mut $crate::codec::Reader<'_>,
+                reader: &mut rumormill::codec::Reader<'_>,
                 _: &'static str,
             ) -> $crate::form::Read<Self> {
                 Ok(Self {
@@ -54,7 +54,7 @@ macro_rules! form {
             }
 
             fn read(
-                reader: &mut $crate::codec::Reader<'_>,
+                reader: &mut rumormill::codec::Reader<'_>,
                 what: &'static str,
             ) -> $crate::form::Read<Self> {
                 <$form as $crate::form::Form<_>>::read(reader, what).map(Self)
@@ -78,7 +78,7 @@ macro_rules! form {
             }
 
             fn read(
-                reader: &mut $crate::codec::Reader<'_>,
+                reader: &mut rumormill::codec::Reader<'_>,
                 what: &'static str,
             ) -> $crate::form::Read<Self> {
                 Ok(match reader.u8(what)? {
@@ -92,7 +92,7 @@ macro_rules! form {
                                 stringify!($field),
                             )?,
                         )+})?,)+
-                    _ => return Err($crate::codec::Malformed(what)),
+                    _ => return Err(rumormill::codec::Malformed(what)),
                 })
             }
         }

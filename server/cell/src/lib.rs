@@ -13,7 +13,6 @@
 //
 // | module | content |
 // |---|---|
-// | `codec` | decoding of bytes from peers and disks, with a limit for each length |
 // | `form` | binary encoding of structs and enums, from one list of their fields |
 // | `server_id` | the ID of a server |
 // | `command` | commands of the state machine, and their results |
@@ -52,8 +51,6 @@ pub mod state;
 
 #[doc(hidden)]
 pub use parcel::{LongReader, Parcel};
-#[doc(hidden)]
-pub use rumormill::codec;
 pub use server_id::ServerId;
 
 /// Compiles the README.

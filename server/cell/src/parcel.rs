@@ -6,9 +6,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use rumormill::codec::{Malformed, Reader, Write as _};
 use rumormill_redis::request::COMMAND_LEN_MAX;
 
-use crate::codec::{Malformed, Reader, Write as _};
 use crate::form::{Form, Read};
 use crate::state::State;
 

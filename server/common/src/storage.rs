@@ -72,9 +72,6 @@ pub fn suggest_fix(source: &io::Error) -> &'static str {
     }
 }
 
-/// Size of redb's cache in bytes. Callers keep the data in memory themselves, and the default of 1 GiB would duplicate
-/// it.
-const CACHE_LEN: usize = 16 << 20;
 /// Length in bytes up to which a database file is never compacted. A busy cell with little data reaches this length
 /// between two snapshots, so the file would only grow again.
 const COMPACT_ABOVE: u64 = 80 << 20;
@@ -84,19 +81,12 @@ const COMPACT_FACTOR: u64 = 4;
 
 /// Opens the database at this path. Creates missing files and folders.
 ///
-/// # Errors
-///
-/// [`StorageError`]. The file is unchanged.
-pub fn open(path: &Path) -> Result<Database, StorageError> {
-    open_with_cache(path, CACHE_LEN)
-}
-
-/// Like [`open`], with a cache of `cache_len` bytes.
+/// redb's cache gets `cache_len` bytes. Callers keep the data in memory themselves, and the default of 1 GiB would duplicate it.
 ///
 /// # Errors
 ///
 /// [`StorageError`]. The file is unchanged.
-pub fn open_with_cache(path: &Path, cache_len: usize) -> Result<Database, StorageError> {
+pub fn open(path: &Path, cache_len: usize) -> Result<Database, StorageError> {
     if let Some(folder) = path.parent() {
         create_directory(folder).map_err(StorageError::Folder)?;
     }
@@ -145,16 +135,7 @@ fn open_in_place(path: &Path, cache_len: usize) -> Result<Database, StorageError
 /// # Errors
 ///
 /// [`StorageError`]. The file is unchanged.
-pub fn reopen(path: &Path) -> Result<Database, StorageError> {
-    reopen_with_cache(path, CACHE_LEN)
-}
-
-/// Like [`reopen`], with a cache of `cache_len` bytes.
-///
-/// # Errors
-///
-/// [`StorageError`]. The file is unchanged.
-pub fn reopen_with_cache(path: &Path, cache_len: usize) -> Result<Database, StorageError> {
+pub fn reopen(path: &Path, cache_len: usize) -> Result<Database, StorageError> {
     let file = file::reopen_file(path).map_err(StorageError::Folder)?;
     if file.metadata().map_err(StorageError::Folder)?.len() == 0 {
         // redb would treat the file as a new database.

@@ -53,7 +53,7 @@ fn recipient() -> MutexGuard<'static, Recipient> {
     RECIPIENT.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Keeps signals for the next call of [`on_end_or_reload`]. If that call does not come within two seconds of a
+/// Keeps signals for the next call of [`on_stop_or_reload`]. If that call does not come within two seconds of a
 /// termination signal, or a second signal comes first, the process exits with code 0. A server survives that like a crash.
 ///
 /// # Errors
@@ -64,7 +64,7 @@ pub fn defer_until_handled() -> io::Result<()> {
     cover_startup(server, Some(Arc::new(forward_reload)))
 }
 
-/// Makes a termination signal call [`exit_interrupted`], until the next call of [`on_end`].
+/// Makes a termination signal call [`exit_interrupted`], until the next call of [`on_stop`].
 ///
 /// # Errors
 ///
@@ -147,16 +147,7 @@ fn forward_reload() {
 }
 
 /// Calls `handler` for each termination signal. These are Ctrl-C, `SIGTERM` and `SIGHUP` on Unix. On Windows they are Ctrl-C,
-/// Ctrl-Break, the closing of the console, and the shutdown of the system.
-///
-/// # Errors
-///
-/// If a signal handler or a thread cannot be created.
-pub fn on_end(handler: impl Fn() + Send + Sync + 'static) -> io::Result<()> {
-    on_stop(move |_| handler())
-}
-
-/// Like [`on_end`], and tells the handler whether the user insists.
+/// Ctrl-Break, the closing of the console, and the shutdown of the system. The handler learns whether the user insists.
 ///
 /// # Errors
 ///
@@ -165,20 +156,8 @@ pub fn on_stop(handler: impl Fn(Stop) + Send + Sync + 'static) -> io::Result<()>
     listen(Arc::new(handler), None)
 }
 
-/// Like [`on_end`], but `SIGHUP` calls `reload`. Once the terminal has closed, `SIGHUP` ends a process that started in
+/// Like [`on_stop`], but `SIGHUP` calls `reload`. Once the terminal has closed, `SIGHUP` ends a process that started in
 /// the terminal's foreground or writes to the terminal.
-///
-/// # Errors
-///
-/// If a signal handler or a thread cannot be created.
-pub fn on_end_or_reload(
-    end: impl Fn() + Send + Sync + 'static,
-    reload: impl Fn() + Send + Sync + 'static,
-) -> io::Result<()> {
-    on_stop_or_reload(move |_| end(), reload)
-}
-
-/// Like [`on_end_or_reload`], and tells `stop` whether the user insists.
 ///
 /// # Errors
 ///

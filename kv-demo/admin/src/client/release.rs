@@ -44,7 +44,7 @@ fn find_old_release<'a>(metrics: &'a str, previous: &str) -> Option<&'a str> {
     (parse_version(version)? < parse_version(previous)?).then_some(version)
 }
 
-/// Parses a version such as `0.1.7` into its numbers.
+/// Parses a version such as `0.2.0` into its numbers.
 fn parse_version(version: &str) -> Option<Vec<u32>> {
     version.split('.').map(|number| number.parse().ok()).collect()
 }

@@ -88,7 +88,7 @@ impl RestoreProgress {
     pub(super) fn start() -> io::Result<Self> {
         let state = Arc::default();
         let signalled = Arc::clone(&state);
-        signals::on_end(move || {
+        signals::on_stop(move |_| {
             let mut state = lock(&signalled);
             if state.stage != RestoreStage::Writing {
                 state.exit();

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
-use kv_admin::members::NodeClient;
+use kv_admin::client::NodeClient;
 use kv_config::answers::{Change, ChangeKind, MembersView};
 use rumormill_mio::Clock;
 use tempfile::TempDir;

@@ -92,7 +92,7 @@ pub(crate) fn run() -> Result<(), AgentError> {
     outbox.send(&AgentMessage::Hello { version: VERSION.to_owned(), protocol: PROTOCOL })?;
     let (event_sender, events) = channel();
     let on_signal = event_sender.clone();
-    signals::on_end(move || drop(on_signal.send(AgentEvent::HungUp)))
+    signals::on_stop(move |_| drop(on_signal.send(AgentEvent::HungUp)))
         .map_err(system("handle signals"))?;
     let activity = ActivityTimer::default();
     let reader = Reader {

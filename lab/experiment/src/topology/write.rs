@@ -81,10 +81,12 @@ fn join(addresses: &[SocketAddr], separator: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use core::net::IpAddr;
+
+    use kv_config::{Format, load};
+
     use super::super::{Fit, ParsedNetwork, Ports, Topology};
     use super::*;
-    use core::net::IpAddr;
-    use kv_config::{Format, load_with_flags};
 
     #[test]
     fn ini_has_the_originals_shape() {
@@ -172,7 +174,7 @@ mod tests {
         let (folder, is_toml) = (tempfile::tempdir().unwrap(), format == Format::Toml);
         let path = folder.path().join(if is_toml { "plan.toml" } else { "plan.ini" });
         std::fs::write(&path, text).unwrap();
-        let (read, flags) = load_with_flags(&path, &node.name, &["in-memory"]).unwrap();
+        let (read, flags) = load(&path, &node.name, &["in-memory"]).unwrap();
         assert_eq!(flags.len(), usize::from(is_toml), "only an INI file implies --in-memory");
         assert_eq!(read.name, node.name);
         assert_eq!(read.bind, node.bind);

@@ -10,9 +10,9 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use rumormill::Instant;
+use rumormill::codec::{Malformed, Reader};
 
 use super::contest::{ElectionProtocol, GroupView};
-use crate::codec::{Malformed, Reader};
 use crate::machine::Peer;
 
 /// Timeout for an answer from a higher member.

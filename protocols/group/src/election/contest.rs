@@ -6,9 +6,9 @@ use core::fmt;
 use core::time::Duration;
 
 use bytes::Bytes;
+use rumormill::codec::{Malformed, Reader};
 use rumormill::{BootEpoch, Instant, NodeName};
 
-use crate::codec::{Malformed, Reader};
 use crate::machine::Peer;
 use crate::votes::Position;
 

@@ -1,9 +1,9 @@
 //! The member with the highest name leads. No message is needed.
 
 use rumormill::Instant;
+use rumormill::codec::{Malformed, Reader};
 
 use super::contest::{ElectionProtocol, GroupView};
-use crate::codec::{Malformed, Reader};
 use crate::machine::Peer;
 
 #[derive(Debug, Default)]

@@ -7,11 +7,11 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
+use rumormill::codec::{Malformed, Reader};
 use rumormill::{Instant, NodeName};
 
 use super::contest::{ElectionProtocol, GroupView};
 use super::recovery::Recovery;
-use crate::codec::{Malformed, Reader};
 use crate::machine::Peer;
 use crate::votes::{Ballot, Position, VoteMessage, Votes};
 

@@ -41,6 +41,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
+use rumormill::codec::{Malformed, Reader};
 use rumormill::{Instant, NodeName};
 
 use self::bully::Bully;
@@ -50,7 +51,6 @@ use self::majority::Majority;
 use self::rendezvous::Rendezvous;
 use self::ring::Ring;
 use self::zookeeper::ZooKeeper;
-use crate::codec::{Malformed, Reader};
 use crate::machine::{Machine, Output, Peer};
 use crate::votes::{Ballot, Position};
 

@@ -14,9 +14,9 @@ use core::ops::Bound;
 use core::time::Duration;
 
 use rumormill::Instant;
+use rumormill::codec::{Malformed, Reader, Write as _};
 
 use super::contest::{ElectionProtocol, GroupView};
-use crate::codec::{Malformed, Reader, Write as _};
 use crate::machine::Peer;
 
 /// Base timeout of an election. `TIME_PER_MEMBER` is added for each member of the ring.

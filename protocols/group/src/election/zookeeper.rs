@@ -9,11 +9,11 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
+use rumormill::codec::{Malformed, Reader, Write as _};
 use rumormill::{Instant, NAME_LEN_MAX, NodeName};
 
 use super::contest::{ElectionProtocol, GroupView};
 use super::majority::Majority;
-use crate::codec::{Malformed, Reader, Write as _};
 use crate::machine::Peer;
 use crate::votes::{AHEAD_MAX, EPOCH_MAX, NEVER, Position};
 

@@ -7,11 +7,11 @@
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use rumormill::codec::{Malformed, Reader, Write as _};
 
 use super::Order;
 use super::parcel::{NUMBER_MAX, Parcel, ParcelId};
 use super::total::Way;
-use crate::codec::{Malformed, Reader, Write as _};
 use crate::machine::Peer;
 
 /// Maximum number of sender logs that one message may describe.

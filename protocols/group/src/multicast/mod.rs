@@ -49,7 +49,8 @@ use self::sender_log::SenderLog;
 use self::total::{Total, Way};
 use self::transfer::{STATE_TIMEOUT, StateRequest};
 pub use self::transfer::{StateError, Ticket};
-use crate::codec::Malformed;
+use rumormill::codec::Malformed;
+
 use crate::machine::{Machine, Output, Peer};
 
 /// Minimum time between two parcels, so that many small messages share a parcel.

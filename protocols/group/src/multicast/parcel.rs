@@ -3,8 +3,8 @@
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use rumormill::codec::{Malformed, Reader, Write as _};
 
-use crate::codec::{Malformed, Reader, Write as _};
 use crate::machine::Peer;
 
 /// Maximum length of a message, in bytes.

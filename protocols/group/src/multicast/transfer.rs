@@ -4,18 +4,17 @@
 //! retransmission. It requests a *state* instead: a snapshot of another member's application, together with the list of
 //! parcels that the snapshot includes.
 
-use core::time::Duration;
-
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use bytes::Bytes;
 use rumormill::Instant;
+use rumormill::codec::{Malformed, Reader};
 use thiserror::Error;
 
 use super::message::{Message, RANGES_OF_STATE_MAX, STATE_LEN_MAX, SelectiveAck, id};
 use super::parcel::ParcelId;
 use super::{ACK_DELAY, Event, Multicast, Order, set_earlier};
-use crate::codec::{Malformed, Reader};
 use crate::machine::Peer;
 
 /// Initial timeout of a state request. It doubles with each request up to `STATE_TIMEOUT_MAX`, since a large state

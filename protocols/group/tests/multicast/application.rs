@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use rumormill_group::codec::{Reader, Write as _};
+use rumormill::codec::{Reader, Write as _};
 use rumormill_group::multicast::Order;
 
 /// A message: its id, and what its sender had delivered when sending it.

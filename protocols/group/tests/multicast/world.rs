@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use chacha20::ChaCha8Rng;
 use chacha20::rand_core::{Rng as _, SeedableRng as _};
+use rumormill::codec::{Malformed, Reader};
 use rumormill::{BootEpoch, Instant, NodeName};
-use rumormill_group::codec::{Malformed, Reader};
 use rumormill_group::multicast::{Event, LeaveStatus, Multicast, Order, Settings};
 use rumormill_group::{Machine as _, Output, Peer};
 

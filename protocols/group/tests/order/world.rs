@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use chacha20::ChaCha8Rng;
 use chacha20::rand_core::{Rng as _, SeedableRng as _};
+use rumormill::codec::Reader;
 use rumormill::{BootEpoch, Instant, NodeName};
 use rumormill_group::Peer;
-use rumormill_group::codec::Reader;
 use rumormill_group::multicast::parcel::ParcelId;
 use rumormill_group::multicast::total::{Total, Way};
 

@@ -1,12 +1,12 @@
 //! Handles Raft's output: sends messages, starts disk writes and applies committed entries.
 
 use raft::eraftpb::EntryType;
+use rumormill::codec::Malformed;
 
 use super::message::MessageBody;
 use super::request::{ClientResponse, RequestError};
 use super::saves::AfterSave;
 use super::{Cell, Output, storage};
-use crate::codec::Malformed;
 use crate::command::{Command, Entry, Outcome, RedisWrites};
 use crate::consensus::{self, ConsensusOutput, ServerId};
 

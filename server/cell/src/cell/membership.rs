@@ -10,9 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use rumormill::Instant;
+use rumormill::codec::{Malformed, Reader, Write};
 
 use super::{Cell, Health, Settings, encode_entry};
-use crate::codec::{Malformed, Reader, Write};
 use crate::command::{Command, LEVEL, NAME_MAX};
 use crate::consensus::{Consensus, MembershipChange, PEERS_MAX, ServerId};
 use crate::form::form;

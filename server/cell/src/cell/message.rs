@@ -5,12 +5,12 @@
 use bytes::Bytes;
 use raft::eraftpb::{Message as RaftMessage, MessageType};
 use rumormill::Instant;
+use rumormill::codec::{Malformed, Reader};
 
 use super::forks::LogReport;
 use super::reads::PendingRead;
 use super::request::Operation;
 use super::{Cell, Output, storage};
-use crate::codec::{Malformed, Reader};
 use crate::command::{BatchReply, BatchRequest, Entry, RequestId, SessionId};
 use crate::consensus::{
     self, CONTRADICTS, ENTRY_MAX, MessageWithSnapshot, ServerId, SnapshotPayload,

@@ -77,12 +77,13 @@ pub use self::message::PeerMessage;
 use self::reads::PendingReads;
 use self::recovery::LogRecovery;
 pub use self::remains::Remains;
+use rumormill::codec::Malformed;
+
 use self::request::{CallId, ClientResponse, RequestError};
 use self::saves::Saves;
 use self::sessions::Renewal;
 use self::speculation::SpeculativeState;
 use self::writes::{PendingWrites, Unsent};
-use crate::codec::Malformed;
 use crate::command::{BatchRequest, Command, Entry, RedisWrites, Runner};
 use crate::consensus::{Consensus, ServerId};
 use crate::parcel::Parcel;

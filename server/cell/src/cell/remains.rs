@@ -1,11 +1,11 @@
 //! Disaster recovery: creates a new cell from the disk of one survivor, after a cell has lost its quorum for good.
 
 use rumormill::Instant;
+use rumormill::codec::Malformed;
 
 use super::membership::{JoinedCell, Membership};
 use super::message::MessageBody;
 use super::{Cell, Settings, storage};
-use crate::codec::Malformed;
 use crate::consensus::ServerId;
 use crate::saved::{DiskWrite, Saved};
 use crate::state::State;

@@ -12,9 +12,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rumormill::Instant;
+use rumormill::codec::{Malformed, Reader, Write as _};
 use thiserror::Error;
 
-use crate::codec::{Malformed, Reader, Write as _};
 use crate::command::{Batch, BatchReply, Command, End, Outcome, SessionId, Ticket};
 use crate::consensus::ServerId;
 use crate::form::{Form, Read};

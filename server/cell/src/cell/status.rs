@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use rumormill::Instant;
+use rumormill::codec::Malformed;
 
 use super::Cell;
-use crate::codec::Malformed;
 use crate::consensus::ServerId;
 use crate::state::State;
 

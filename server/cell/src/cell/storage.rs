@@ -5,9 +5,9 @@
 use std::sync::Arc;
 
 use raft::eraftpb::{ConfState, Entry, EntryType, HardState, Snapshot};
+use rumormill::codec::Malformed;
 
 use super::membership::{JoinedCell, Membership};
-use crate::codec::Malformed;
 use crate::consensus::{self, Log, LossKind, ServerId, SnapshotPayload};
 use crate::disk;
 use crate::form::{Form, from_bytes, to_bytes};

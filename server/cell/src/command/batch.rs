@@ -8,13 +8,13 @@ use std::io::Write as _;
 use std::sync::Arc;
 
 use bytes::{Buf as _, Bytes};
+use rumormill::codec::Reader;
 use rumormill_redis::data::{Context, Dataset, PREFETCHED_MAX, Wait, parse_wait};
 use rumormill_redis::reply::{Fault, Protocol, Reply};
 use rumormill_redis::request::{COMMAND_LEN_MAX, WORDS_MAX};
 
 use super::watched::has_any_changed;
 use super::{LIST_BLOCKED, RedisWrites, Runner, Ticket};
-use crate::codec::Reader;
 use crate::form::{Count, Form, List, Read, UpTo, form};
 use crate::server_id::ServerId;
 

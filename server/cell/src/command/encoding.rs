@@ -5,12 +5,13 @@
 
 use core::time::Duration;
 
+use rumormill::codec::{Malformed, Reader};
+
 use super::{
     Answer, BatchReply, Command, Condition, Ending, Entry, HOLDERS_MAX, KEY_MAX, LEVEL, LockMode,
     NAME_MAX, OPS_MAX, Op, Outcome, Record, RedisWrites, Refusal, SCRIPT_MAX, SessionId,
     SessionSpec, Ticket, Timer, VALUE_MAX, check,
 };
-use crate::codec::{Malformed, Reader};
 use crate::form::{Count, Form, List, Read, UpTo, ensure, form};
 
 /// First byte of each entry.

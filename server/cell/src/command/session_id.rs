@@ -3,8 +3,9 @@
 use core::fmt;
 use core::str::FromStr;
 
+use rumormill::codec::Malformed;
+
 use super::SessionId;
-use crate::codec::Malformed;
 
 /// Numbers of hex digits between the hyphens.
 const GROUPS: [usize; 5] = [8, 4, 4, 4, 12];

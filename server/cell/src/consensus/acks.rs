@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
+use rumormill::codec::Reader;
 
 use super::PEERS_MAX;
-use crate::codec::Reader;
 use crate::form::{Form, List};
 
 /// First byte of an entry's `context` field if that field holds a table. Older versions ignore the field.

@@ -5,11 +5,11 @@
 //! lost entries.
 
 use raft::eraftpb::{Entry, Message};
+use rumormill::codec::Reader;
 
 use super::acks::is_vote_request;
 use super::membership::{MembershipChange, read_change};
 use super::{Consensus, LossKind, PEERS_MAX, ServerId};
-use crate::codec::Reader;
 use crate::form::{Form as _, List};
 
 type Servers = List<ServerId, { 2 * PEERS_MAX }>;
@@ -20,7 +20,7 @@ const DAMAGED: &[u8] = &[1];
 impl Consensus {
     /// Attaches the electorate to a vote request. It includes servers whose promotion is logged but not applied yet.
     ///
-    /// The list travels as an entry of the message, which Raft and older versions ignore in a vote request.
+    /// The list travels as an entry of the message, which Raft ignores in a vote request.
     pub(crate) fn add_electorate_to_vote_request(&self, message: &mut Message) {
         if !is_vote_request(message) {
             return;
@@ -44,7 +44,7 @@ impl Consensus {
     }
 }
 
-/// Returns the electorate of a vote request. `None` for other messages, and for candidates of earlier versions.
+/// Returns the electorate of a vote request. `None` for other messages, and if the request has no valid list.
 pub(crate) fn electorate(message: &Message) -> Option<Vec<ServerId>> {
     let entry = message.entries.first().filter(|_| is_vote_request(message))?;
     Servers::read(&mut Reader::new(&entry.data), "electorate").ok()

@@ -3,10 +3,10 @@
 
 use raft::eraftpb::{ConfState, Message, MessageType};
 use raft::{RawNode, StateRole};
+use rumormill::codec::Malformed;
 
 use super::PEERS_MAX;
 use super::log::{Log, NUMBER_MAX};
-use crate::codec::Malformed;
 
 /// Error for a leader whose log differs from this server's committed entries.
 pub(crate) const CONTRADICTS: Malformed =

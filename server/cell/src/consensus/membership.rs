@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use raft::eraftpb::{ConfChange, ConfChangeType, Entry, EntryType};
+use rumormill::codec::{Malformed, Reader, Write as _};
 
 use super::{Consensus, ServerId};
-use crate::codec::{Malformed, Reader, Write as _};
 
 /// A change of the cell's members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,12 +6,12 @@
 use core::ops::Deref;
 
 use raft::eraftpb::{ConfState, Entry, EntryType, HardState, Message, MessageType, Snapshot};
+use rumormill::codec::{Malformed, Reader, Write as _};
 
 use super::PEERS_MAX;
 use super::ServerId;
 use super::guard::check_peers;
 use super::log::NUMBER_MAX;
-use crate::codec::{Malformed, Reader, Write as _};
 use crate::command::TXN_BYTES_MAX;
 use crate::form::{Form, List, Read, UpTo, form};
 

@@ -22,7 +22,6 @@ use chacha20::rand_core::{Rng as _, SeedableRng as _};
 use raft::eraftpb::{ConfState, Entry, HardState, Message, MessageType, Snapshot};
 use raft::{RawNode, StateRole};
 
-use crate::codec::Malformed;
 pub(crate) use crate::server_id::ServerId;
 pub(crate) use acks::{acknowledged_index, is_vote_request};
 pub(crate) use electorate::{electorate, is_from_damaged_candidate};
@@ -31,6 +30,7 @@ pub(crate) use log::{Log, LossKind, size};
 pub(crate) use membership::MembershipChange;
 pub(crate) use message::{ENTRY_MAX, MessageWithSnapshot, is_peer_message};
 pub(crate) use payload::SnapshotPayload;
+use rumormill::codec::Malformed;
 pub(crate) use status::LogRelation;
 
 /// Maximum number of servers in a cell, including learners.

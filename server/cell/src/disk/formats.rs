@@ -4,11 +4,11 @@ use std::fmt::Write as _;
 
 use bytes::Bytes;
 use redb::{ReadableDatabase as _, ReadableTable as _};
+use rumormill::codec::{Reader, Write as _};
 
 use super::*;
 use crate::ServerId;
 use crate::cell::Remains;
-use crate::codec::{Reader, Write as _};
 use crate::command::{Command, Condition, Entry, Op};
 use crate::state::State;
 

@@ -14,9 +14,9 @@ use std::fs::File;
 use std::io::{self, Seek as _, SeekFrom, Write as _};
 use std::path::Path;
 
+use rumormill::codec::Reader;
 use rumormill_host::storage;
 
-use crate::codec::Reader;
 use crate::form::{Form, List, UpTo, form};
 use crate::saved::{DiskWrite, MetadataKey};
 

@@ -37,6 +37,8 @@ const WATERMARK_FILE: &str = "cell.watermark";
 const FACTS: TableDefinition<'_, u8, &[u8]> = TableDefinition::new("facts");
 const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
 
+/// Size of redb's cache in bytes.
+const CACHE_LEN: usize = 16 << 20;
 /// Database key of the format version.
 const FORMAT_KEY: u8 = 0;
 /// Database key of the *mark*, a random ID that the journal's current records also carry. A database in the first
@@ -250,7 +252,7 @@ fn open_files(folder: &Path) -> Result<FolderContent, DiskError> {
         // `redb` would treat the file as a new database.
         return Err(unopened(StorageError::Damaged("it is empty".to_owned())));
     }
-    let database = storage::open(&path).map_err(unopened)?;
+    let database = storage::open(&path, CACHE_LEN).map_err(unopened)?;
     let DatabaseContent { mut saved, mark, stamp, format } =
         read(&database).map_err(|error| match error {
             ReadError::Newer(found) => DiskError::Newer { path: path.clone(), found },

@@ -435,11 +435,12 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
     /// Reopens the database after a failed commit. The commit may have reached the disk despite the error. In that case
     /// the pending writes are done, and the journal restarts.
     fn reopen(&mut self) -> Result<(), redb::Error> {
-        let database = storage::reopen(&self.path).map_err(|error| match error {
-            StorageError::Folder(error) => redb::Error::Io(error),
-            StorageError::InUse => redb::Error::DatabaseAlreadyOpen,
-            StorageError::Damaged(why) => redb::Error::Corrupted(why),
-        })?;
+        let database =
+            storage::reopen(&self.path, super::CACHE_LEN).map_err(|error| match error {
+                StorageError::Folder(error) => redb::Error::Io(error),
+                StorageError::InUse => redb::Error::DatabaseAlreadyOpen,
+                StorageError::Damaged(why) => redb::Error::Corrupted(why),
+            })?;
         let (stamp, mark) = {
             let metadata = database.begin_read()?.open_table(FACTS)?;
             let stamp = metadata.get(STAMP_KEY)?;

@@ -377,7 +377,7 @@ impl<'a> Client<'a> {
         self.shared.relay.run_batch(Arc::clone(batch)).await.map_err(write_error)
     }
 
-    /// Checks that all servers support Redis commands, because a leader of an older release would never reply.
+    /// Checks that the cell's log has reached the level of Redis commands, which a new or an upgraded log lacks at first.
     ///
     /// Call this before [`batch`](Self::batch). The check may wait for a new cell's first election, and the first
     /// batch's timestamp must be fresh, because it starts the cell's clock.

@@ -10,13 +10,13 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
 
+use rumormill::codec::{Malformed, Reader, Write as _};
 use rumormill_host::storage;
 use rumormill_net::entropy;
 use thiserror::Error;
 
 use crate::ServerId;
 use crate::cell::Remains;
-use crate::codec::{Malformed, Reader, Write as _};
 use crate::disk::{self, Disk, DiskError, Fsync};
 use crate::saved::{DiskWrite, MetadataKey};
 

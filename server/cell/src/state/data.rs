@@ -4,11 +4,11 @@
 //! if the commands used the clock or random numbers.
 
 use bytes::Bytes;
+use rumormill::codec::{Malformed, Write as _};
 use rumormill_redis::data::{Dataset, Write};
 
 use super::State;
 use super::scripts::{self, Scripts};
-use crate::codec::{Malformed, Write as _};
 use crate::command::encoding::Script;
 use crate::command::{BatchReply, Outcome, RedisWrites, Ticket, WRITES_MAX};
 use crate::form::{Form as _, Read, ensure};

@@ -8,6 +8,7 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use rumormill::codec::{Malformed, Reader, Write as _};
 
 use super::lock_state::{Hold, LockDelay, LockRequest, LockState, QUEUE_MAX, ValueUpdate};
 use super::recent::RecentItems;
@@ -15,7 +16,6 @@ use super::records::KeyNode;
 use super::replies::{ClientReplies, SESSIONLESS_MAX, UNACKNOWLEDGED_MAX};
 use super::sessions::{SESSIONS_MAX, Session};
 use super::{State, data};
-use crate::codec::{Malformed, Reader, Write as _};
 use crate::command::encoding::{Key, Value};
 use crate::command::{
     Command, HOLDERS_MAX, LEVEL, LOCK_DELAY_MAX, LockMode, Outcome, REDIS_LEVEL, SessionId,

@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::fs;
 use std::path::PathBuf;
 
-use rumormill_coord::codec::{Reader, Write as _};
+use rumormill::codec::{Reader, Write as _};
 use rumormill_coord::command::LockMode::{Read, Write};
 use rumormill_coord::command::{
     Command, Condition, Ending, Entry, Op, SessionId, SessionSpec, Ticket, Timer,

@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use rumormill::Instant;
+use rumormill::codec::{Malformed, Reader, Write as _};
 use rumormill_coord::ServerId;
 use rumormill_coord::cell::request::{CallId, Caller, ClientRequest, Freshness, Operation};
 use rumormill_coord::cell::{Cell, DiscoveredServer, Output, Settings};
-use rumormill_coord::codec::{Malformed, Reader, Write as _};
 use rumormill_coord::command::{
     Command, Condition, Ending, Entry, LEVEL, LockMode, Op, Outcome, REDIS_LEVEL, SessionId,
     SessionSpec,

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use rumormill::codec::{Reader, Write as _};
 use rumormill_coord::ServerId;
 use rumormill_coord::cell::request::ClientRequest;
-use rumormill_coord::codec::{Reader, Write as _};
 use rumormill_coord::command::Command;
 use rumormill_coord::saved::Saved;
 

@@ -19,7 +19,7 @@ pub struct StatusView {
     pub links: Vec<String>,
     /// Members that have not yet confirmed all of this node's writes.
     pub behind: Vec<String>,
-    /// State of the store. `None` for nodes of older releases in the thesis modes.
+    /// State of the store. `None` at a cell's server.
     pub store: Option<StoreView>,
     /// Services, at most 32, unhealthy ones first.
     #[serde(default)]

@@ -212,7 +212,7 @@ fn install_handlers() -> io::Result<()> {
 fn install_handlers() -> io::Result<()> {
     let interrupt =
         Signal { number: INTERRUPT, sender: None, is_from_terminal: true, is_fatal: true };
-    crate::signals::on_end(move || dispatch(interrupt))
+    crate::signals::on_stop(move |_| dispatch(interrupt))
 }
 
 /// Makes the system keep the exit status of child processes. The system discards that status while `SIGCHLD` is ignored,

@@ -12,6 +12,9 @@ use crate::membership::address_warnings::ALONE_FIX;
 use crate::membership::problems::Problem;
 use crate::port_diagnosis::NO_GOSSIP;
 
+/// The finding about a node that has nobody to ask.
+const NO_SEEDS: &str = "the node is alone and has no seeds";
+
 /// Length of the IP and UDP headers of a datagram, in bytes.
 const HEADERS_LEN: u64 = 48;
 /// Maximum length of a datagram's payload in bytes, unless configured otherwise.
@@ -210,7 +213,7 @@ fn seed_finding(evidence: &Evidence, silent: &[&str]) -> Option<Problem> {
         } else {
             "if there are other members, join one: kv-demo join HOST:PORT"
         };
-        return Some(Problem::new("the node is alone and has no seeds", fix));
+        return Some(Problem::new(NO_SEEDS, fix));
     }
     let what = last.map_or_else(
         || "no seed has answered yet".to_owned(),
@@ -329,7 +332,7 @@ pub(super) fn unmet_note(evidence: &Evidence) -> Option<Problem> {
 pub(super) fn address_note(evidence: &Evidence, found: &[Problem]) -> Option<Problem> {
     let own = own_addr(&evidence.view)?;
     // A seed that has turned out to be the member itself does not count.
-    let has_seeds = !found.iter().any(|finding| finding.what.ends_with("has no seeds"));
+    let has_seeds = !found.iter().any(|finding| finding.what == NO_SEEDS);
     let doubt = if has_seeds && evidence.figure("guessed_address_alone") > 0 {
         "and is alone although it has seeds"
     } else if evidence.figure("guessed_address_not_default") > 0 {

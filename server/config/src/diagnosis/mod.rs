@@ -1,7 +1,7 @@
 //! The judgement of a node or of a cell's server. `kv-demo doctor` and the status page both show this judgement.
 //!
 //! [`diagnose`] is a pure function of the [`Evidence`]. `doctor` collects the evidence through the HTTP API, so that it
-//! can also examine earlier releases. The page asks its server for `/status?findings`, and the server collects the
+//! can also examine the previous release. The page asks its server for `/status?findings`, and the server collects the
 //! evidence from its own state.
 //!
 //! A finding must describe the present. A counter only says that something has happened since the start, and is no

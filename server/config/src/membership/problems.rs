@@ -85,7 +85,7 @@ fn judge_cell(view: &MembersView) -> Option<Problem> {
     let founded = servers(view).filter(|server| server.tags.contains_key(SERVED_CELL));
     let (live, gone): (Vec<_>, Vec<_>) = founded.partition(|server| is_live(server));
     let has_health = |names: &[&str]| {
-        // A server of an earlier release announces no health, and may well have a leader.
+        // A server that has not announced its health may well have a leader.
         live.iter().any(|it| names.contains(&it.tags.get(HEALTH).map_or("healthy", String::as_str)))
     };
     if has_health(&["healthy", "catching-up"]) || !live.is_empty() && !has_health(&["no-leader"]) {

@@ -276,7 +276,7 @@ fn take_own_table<'a>(
     let (tables, others, other_kind) = match query.kind {
         MemberKind::Node => (nodes, servers, "server"),
         MemberKind::Server if servers.is_some() || has_server_defaults => (servers, nodes, "node"),
-        // Files from before 0.1.4 have no tables for servers, and describe servers in `[nodes.NAME]`.
+        // A file without tables for servers describes its servers in `[nodes.NAME]`.
         MemberKind::Server => (nodes, None, "node"),
     };
     let is_taken = |name: &&str| others.as_ref().is_some_and(|it| it.entries.contains_key(*name));

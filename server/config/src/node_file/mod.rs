@@ -204,21 +204,12 @@ pub fn has_own_key(id: &str) -> bool {
     [&own, Overrides::KEYS, WireOptions::KEYS, NodeOptions::KEYS].concat().contains(&id)
 }
 
-/// Reads the configuration of the node `name` from the file at `path`.
+/// Reads the configuration of the node `name` from the file at `path`, with the keys that stand for one of `flags`.
 ///
 /// # Errors
 ///
 /// [`ConfigError`], one line with the file, the line if known, and the fix.
-pub fn load(path: &Path, name: &str) -> Result<NodeFile, ConfigError> {
-    load_with_flags(path, name, &[]).map(|(node, _)| node)
-}
-
-/// Reads a file like [`load`], and also returns the keys that stand for one of `flags`.
-///
-/// # Errors
-///
-/// [`ConfigError`], one line with the file, the line if known, and the fix.
-pub fn load_with_flags(
+pub fn load(
     path: &Path,
     name: &str,
     flags: &[&str],
@@ -321,7 +312,7 @@ mod tests {
 
     #[test]
     fn a_missing_file_says_where_to_get_one() {
-        let error = load(Path::new("/nonexistent/ring.toml"), "Node1").unwrap_err();
+        let error = load(Path::new("/nonexistent/ring.toml"), "Node1", &[]).unwrap_err();
         assert_eq!(
             error.to_string(),
             "/nonexistent/ring.toml: no such file: name an existing one; \
@@ -332,7 +323,7 @@ mod tests {
     #[test]
     fn an_unreadable_file_says_why() {
         let directory = std::env::temp_dir();
-        let message = load(&directory, "Node1").unwrap_err().to_string();
+        let message = load(&directory, "Node1", &[]).unwrap_err().to_string();
         assert!(message.contains(": cannot be read ("), "{message}");
         assert_eq!(message.lines().count(), 1);
     }
@@ -342,7 +333,7 @@ mod tests {
         let path =
             std::env::temp_dir().join(format!("rumormill-config-{}.ini", std::process::id()));
         std::fs::write(&path, "[Node1]\nbindAddr=::1\nbindPort=0\n").unwrap();
-        let message = load(&path, "Node1").unwrap_err().to_string();
+        let message = load(&path, "Node1", &[]).unwrap_err().to_string();
         std::fs::remove_file(&path).unwrap();
         assert_eq!(
             message,

@@ -65,7 +65,7 @@ impl StoreSnapshot {
     fn copy_through(&self, path: &Path, on_progress: fn()) -> io::Result<File> {
         // A crash may have left this file.
         let _ = fs::remove_file(path);
-        let opened = storage::open(path).map_err(to_io_error);
+        let opened = storage::open(path, super::CACHE_LEN).map_err(to_io_error);
         let file = File::open(path);
         let _ = fs::remove_file(path);
         self.copy_to(&opened?, on_progress).map_err(to_io_error)?;

@@ -98,7 +98,7 @@ impl NodeSetup {
     /// The [`NodeError`] that starting the node would return.
     pub fn check_clients(&self) -> Result<(), NodeError> {
         self.http_token.read_token().map_err(NodeError::Token)?;
-        self.resp.as_ref().map(RespConfig::check).transpose()?;
+        self.resp.as_ref().map(RespConfig::read_credentials).transpose()?;
         self.offer.read(self.data_dir.as_deref())?;
         Ok(())
     }
@@ -144,10 +144,11 @@ fn node(setup: &NodeSetup) -> Node {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use kv_config::secret::Secret;
     use kv_config::settings::Settings;
     use kv_config::{Mode, Preset};
+
+    use super::*;
 
     fn plain_setup() -> NodeSetup {
         let settings = Settings::new(Preset::Lan, Mode::Classic, Overrides::default());

@@ -55,15 +55,6 @@ pub struct RespConfig {
 /// Failure to open the Redis port. Each message is one line that names the fix.
 #[derive(Debug, Error)]
 pub enum RespError {
-    /// The address is not loopback and no password is set: anybody could read and change the store.
-    #[error(
-        "--resp {addr}: without a password only this machine may reach the store: give --resp-password-file FILE or --access-file FILE, or listen on 127.0.0.1:{port}",
-        port = addr.port()
-    )]
-    Unguarded {
-        /// Configured address.
-        addr: SocketAddr,
-    },
     /// The password could not be read.
     #[error("--resp-password-file or KV_DEMO_RESP_PASSWORD: {0}")]
     Secret(#[from] SecretError),
@@ -87,17 +78,10 @@ pub enum RespError {
 type Credentials = (Option<Password>, Option<Arc<ServerConfig>>);
 
 impl RespConfig {
-    /// Validates the settings and loads the credentials, without binding the socket.
-    pub(crate) fn check(&self) -> Result<Credentials, RespError> {
-        self.check_with(false)
-    }
-
-    /// Like [`check`](Self::check), for a node that may have an access file, which protects the port as a password does.
-    pub(crate) fn check_with(&self, has_access_file: bool) -> Result<Credentials, RespError> {
-        let (addr, password) = (self.addr, self.secret.read()?);
-        if password.is_none() && !has_access_file && !addr.ip().to_canonical().is_loopback() {
-            return Err(RespError::Unguarded { addr });
-        }
+    /// Loads the credentials, without binding the socket. Whether the port may do without a password is decided before, by
+    /// [`kv_config::exposure`].
+    pub(crate) fn read_credentials(&self) -> Result<Credentials, RespError> {
+        let password = self.secret.read()?;
         let tls = self.tls.clone().map(TlsFiles::read).transpose()?;
         Ok((password, tls))
     }
@@ -112,35 +96,12 @@ impl RespConfig {
         access: &Access,
         is_on_disk: bool,
     ) -> Result<(Clients, SocketAddr), RespError> {
-        let (addr, (password, tls)) = (self.addr, self.check_with(access.has_rules())?);
+        let (addr, (password, tls)) = (self.addr, self.read_credentials()?);
         let system = |source| RespError::System { addr, source };
         let listener = socket::listen(addr).map_err(system)?;
         listener.set_nonblocking(true).map_err(system)?;
         let bound = listener.local_addr().map_err(system)?;
         let listener = mio::net::TcpListener::from_std(listener);
         Ok((Clients::new(listener, bound.port(), password, tls, access.clone(), is_on_disk), bound))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn open(addr: &str, secret: Secret) -> Result<(Clients, SocketAddr), RespError> {
-        RespConfig { addr: addr.parse().unwrap(), secret, tls: None }
-            .open(&Access::default(), false)
-    }
-
-    #[test]
-    fn without_a_password_only_loopback_is_allowed() {
-        for addr in ["0.0.0.0:0", "[::]:0", "[::ffff:0.0.0.0]:0"] {
-            let error = open(addr, Secret::None).unwrap_err();
-            assert!(matches!(error, RespError::Unguarded { .. }), "{addr}");
-            assert!(error.to_string().contains("--resp-password-file"));
-        }
-        assert!(open("127.0.0.1:0", Secret::None).is_ok());
-        let secret = Secret::Text("s3cret".to_owned().into());
-        assert!(!format!("{secret:?}").contains("s3cret"));
-        assert!(open("127.0.0.1:0", secret).is_ok());
     }
 }

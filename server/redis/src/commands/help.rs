@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::keys::{KeyPositions, find_keys};
-use super::{Command, CommandHandler, Commands};
+use super::{Command, CommandHandler, Commands, Mismatch};
 use crate::reply::{Fault, Reply};
 use crate::words::SYNTAX;
 
@@ -34,12 +34,9 @@ impl<R: Copy + CommandHandler> Commands<R> {
 
     /// `COMMAND GETKEYS`, with the error texts of Redis.
     fn keys_of_call(&self, words: &[Bytes]) -> Result<Reply, Fault> {
-        let command = self.find(words).map_err(|fault| {
-            if fault.text().starts_with("ERR wrong number") {
-                "Invalid number of arguments specified for command"
-            } else {
-                "Invalid command specified"
-            }
+        let command = self.classify(words).map_err(|mismatch| match mismatch {
+            Mismatch::WrongNumber { .. } => "Invalid number of arguments specified for command",
+            _ => "Invalid command specified",
         })?;
         let keys = match command.key_positions {
             KeyPositions { has_movable: true, .. } => {

@@ -228,31 +228,49 @@ impl<R: Copy + CommandHandler> Commands<R> {
     ///
     /// The command is unknown or has a wrong number of arguments. The text is that of Redis.
     pub fn find(&self, words: &[Bytes]) -> Result<&Command<R>, Fault> {
+        self.classify(words).map_err(|mismatch| match mismatch {
+            Mismatch::UnknownCommand => unknown(words),
+            Mismatch::UnknownSubcommand { command } => {
+                let (subcommand, command) = (shown(&words[1]), command.to_ascii_uppercase());
+                format!("unknown subcommand '{subcommand}'. Try {command} HELP.").into()
+            }
+            Mismatch::WrongNumber { command } => wrong_number(&command),
+        })
+    }
+
+    /// Returns the command of a call, or why the call fits none. Redis has other texts for these reasons in scripts and in
+    /// `COMMAND GETKEYS`.
+    pub(crate) fn classify(&self, words: &[Bytes]) -> Result<&Command<R>, Mismatch> {
         let name = words.first().map_or(&b""[..], AsRef::as_ref);
         let command = self.named(name).filter(|command| command.name_words == 1);
-        let mut command = command.ok_or_else(|| unknown(words))?;
+        let mut command = command.ok_or(Mismatch::UnknownCommand)?;
         let is_help =
             words.get(1).is_some_and(|subcommand| subcommand.eq_ignore_ascii_case(b"help"));
         if command.has_subcommands && is_help && words.len() > 2 {
-            return Err(wrong_number(&format!("{}|help", command.name)));
+            return Err(Mismatch::WrongNumber { command: format!("{}|help", command.name) });
         }
         if command.has_subcommands
             && let Some(subcommand) = words.get(1)
             && !is_help
         {
-            command = self.named(&[name, subcommand].join(&b'|')).ok_or_else(|| {
-                let top_level = command.name.to_ascii_uppercase();
-                Fault::from(format!(
-                    "unknown subcommand '{}'. Try {top_level} HELP.",
-                    shown(subcommand)
-                ))
-            })?;
+            let unknown = Mismatch::UnknownSubcommand { command: command.name };
+            command = self.named(&[name, subcommand].join(&b'|')).ok_or(unknown)?;
         }
         if !command.accepts(words.len()) {
-            return Err(wrong_number(command.name));
+            return Err(Mismatch::WrongNumber { command: command.name.to_owned() });
         }
         Ok(command)
     }
+}
+
+/// The reason why a call fits no command.
+pub(crate) enum Mismatch {
+    /// No command has the first word as its name.
+    UnknownCommand,
+    /// The second word is no subcommand of `command`.
+    UnknownSubcommand { command: &'static str },
+    /// The call has too few or too many arguments for `command`.
+    WrongNumber { command: String },
 }
 
 /// Error: a command has a wrong number of arguments.

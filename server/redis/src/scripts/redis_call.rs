@@ -4,7 +4,7 @@ use bytes::Bytes;
 use mlua::MultiValue;
 
 use super::{ExecuteCommand, convert};
-use crate::commands::CommandKind;
+use crate::commands::{CommandKind, Mismatch};
 use crate::data::{COMMANDS, Context, Dataset, parse_wait};
 use crate::reply::{Fault, Reply};
 use crate::words::{option, shown};
@@ -77,15 +77,11 @@ impl ScriptCalls<'_> {
             let unknown = "Unknown Redis command called from script";
             return Err(if is_known { refusal } else { unknown }.into());
         }
-        let command = COMMANDS.find(words).map_err(|fault| {
-            let text = fault.text();
-            if text.starts_with("ERR wrong number") {
-                "Wrong number of args calling Redis command from script".into()
-            } else if text.starts_with("ERR unknown subcommand") {
-                "Unknown Redis command called from script".into()
-            } else {
-                fault
+        let command = COMMANDS.classify(words).map_err(|mismatch| match mismatch {
+            Mismatch::WrongNumber { .. } => {
+                "Wrong number of args calling Redis command from script"
             }
+            _ => "Unknown Redis command called from script",
         })?;
         if NOT_IN_SCRIPTS.contains(&command.name) {
             return Err(refusal.into());

@@ -13,9 +13,10 @@
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
+use rumormill::codec::Malformed;
+
 use super::parcel_index::ParcelIndex;
 use super::wire::{PeerReader, PeerWriter};
-use crate::codec::Malformed;
 use crate::machine::Peer;
 use crate::multicast::parcel::ParcelId;
 

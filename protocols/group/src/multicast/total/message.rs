@@ -7,11 +7,11 @@
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use rumormill::codec::{Malformed, Reader};
 
 use super::log::{Entry, EntryKind, LOG_MAX, PARCELS_MAX, SETTLED_MAX, View, ViewId};
 use super::merge::{STREAM_MAX, Stamp, put_stamps, read_stamps};
 use super::wire::{PeerReader, PeerWriter, SEATS_MAX};
-use crate::codec::{Malformed, Reader};
 use crate::machine::Peer;
 use crate::votes::VoteMessage;
 

@@ -6,8 +6,9 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use rumormill::codec::Malformed;
+
 use super::wire::{PeerReader, PeerWriter};
-use crate::codec::Malformed;
 use crate::machine::Peer;
 use crate::multicast::parcel::ParcelId;
 

@@ -26,13 +26,13 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use rumormill::Instant;
+use rumormill::codec::Malformed;
 
 use super::log::{View, ViewId};
 use super::merge::{Merge, Stamp};
 use super::message::{OrderMessage, Part, ReportKind, StampReport};
 use super::parcel_index::ParcelIndex;
 use super::wire::{PeerReader, PeerWriter};
-use crate::codec::Malformed;
 use crate::machine::Peer;
 use crate::multicast::parcel::ParcelId;
 use crate::votes::AHEAD_MAX;

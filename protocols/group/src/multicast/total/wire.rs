@@ -4,7 +4,8 @@
 
 use alloc::vec::Vec;
 
-use crate::codec::{Malformed, Reader, Write as _};
+use rumormill::codec::{Malformed, Reader, Write as _};
+
 use crate::machine::Peer;
 use crate::multicast::parcel::{NUMBER_MAX, ParcelId};
 
