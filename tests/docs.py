@@ -630,11 +630,11 @@ def check_verdicts():
         return re.sub(r"\\\n\s*", "", source).lower()
 
     admin = ROOT / "kv-demo/admin/src"
-    paths = [*sorted((ROOT / "server/config/src/diagnosis").glob("*.rs")), admin / "doctor.rs"]
+    paths = [*sorted((ROOT / "server/status/src/diagnosis").glob("*.rs")), admin / "doctor.rs"]
     paths.append(admin / "client/release.rs")
     doctor = "\n".join(read_source(path) for path in paths if path.stem != "tests")
-    faults = read_source(ROOT / "server/config/src/answers/host_fault.rs")
-    shared = read_source(ROOT / "server/config/src/membership/problems.rs")
+    faults = read_source(ROOT / "server/status/src/answers/host_fault.rs")
+    shared = read_source(ROOT / "server/status/src/membership/problems.rs")
     # A verdict's text stands in its `Problem::new(..)`, or between that and the previous one of the function.
     verdicts = []
     for function in re.split(r"\n(?:pub\S* )?fn ", doctor):

@@ -75,7 +75,7 @@ step_lab() {
 step_lab_lints() {
     local folder
     use_checks_directory
-    for folder in lab/compare lab/footprint lab/networks/drivers/rumormill lab/regressions lab/worlds; do
+    for folder in lab/footprint lab/peers/{packets,worlds,networks/drivers/rumormill} lab/regressions; do
         check cargo clippy --manifest-path "$folder/Cargo.toml" --locked --all-targets -- -D warnings
     done
 }
@@ -148,12 +148,12 @@ step_speed() {
     local version
     needs go
     if ! command -v gungraun-runner >/dev/null; then
-        version=$(sed -n '/^name = "gungraun-runner"$/{n;s/version = "\(.*\)"/\1/p}' lab/compare/Cargo.lock)
+        version=$(sed -n '/^name = "gungraun-runner"$/{n;s/version = "\(.*\)"/\1/p}' lab/peers/Cargo.lock)
         cargo install gungraun-runner --version "$version" --locked --debug
     fi
-    check lab/compare/instructions.sh
+    check lab/peers/packets/instructions.sh
     # The exit code 1 stands for a missed time, which a busy machine may cause. Any other code is a failure.
-    cargo run --release --manifest-path lab/compare/Cargo.toml --locked || [ $? = 1 ]
+    cargo run --release --manifest-path lab/peers/packets/Cargo.toml --locked || [ $? = 1 ]
 }
 
 # A soak beside memberlist, a swarm of 200 seeds, and a thousand nodes in virtual time.
@@ -262,10 +262,10 @@ step_unpatched() {
 step_network_peers() {
     needs go
     use_checks_directory
-    check gcc -Wall -Wextra -Werror -fsyntax-only lab/networks/switch.c
-    check test -z "$(gofmt -l lab/networks/drivers/gossipsub)"
-    check go vet -C lab/networks/drivers/gossipsub .
-    check cargo clippy --manifest-path lab/networks/drivers/iroh/Cargo.toml --locked -- -D warnings
+    check gcc -Wall -Wextra -Werror -fsyntax-only lab/peers/networks/switch.c
+    check test -z "$(gofmt -l lab/peers/networks/drivers/gossipsub)"
+    check go vet -C lab/peers/networks/drivers/gossipsub .
+    check cargo clippy --manifest-path lab/peers/networks/drivers/iroh/Cargo.toml --locked -- -D warnings
 }
 
 # A test finds each planted bug.

@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use kv_config::text_file;
 use kv_lab::topology::{DEGREE_MAX, Fit, Graph, ParsedNetwork, Parts, to_edge_list};
+use kv_terminal::text_file;
 
 /// A file: it is read or refused in one line, and what was read is a network that reads back.
 pub fn network(bytes: &[u8]) {

@@ -1,14 +1,14 @@
-//! Internal to Rumormill. Cells on the command line: `kv-demo cell` runs a server and operates a cell, `kv-demo lock`
+//! Cells on the command line: `kv-demo cell` runs a server and operates a cell, `kv-demo lock`
 //! runs a command under a lock.
 
-pub mod backup;
-pub mod chubbygo;
+pub(crate) mod backup;
+pub(crate) mod chubbygo;
 mod keys;
-pub mod lock;
+pub(crate) mod lock;
 mod members;
-pub mod operate;
-pub mod recover;
+pub(crate) mod operate;
+pub(crate) mod recover;
 mod redis_data;
 mod redis_stats;
 mod restore_turn;
-pub mod serve;
+pub(crate) mod serve;

@@ -1,10 +1,9 @@
-//! Internal to Rumormill: `kv-demo chat`, which sends lines of standard input to all members of a group, with a choice of
+//! `kv-demo chat`, which sends lines of standard input to all members of a group, with a choice of
 //! delivery orders.
 //!
 //! | module | contents |
 //! |---|---|
 //! | `run` | starts a member and runs it until the end |
-//! | `seeds` | the addresses that came from the names of seeds |
 //! | `error` | errors of a member |
 //! | `member` | the member on its event loop: sends, receives and prints lines |
 //! | `tags` | group, order and progress of each member, as gossip tags |
@@ -16,16 +15,16 @@
 //! | [`cell`] | the chat through a cell, without gossip |
 //! | [`link_faults`] | simulated delay and loss of messages |
 
-pub mod cell;
+pub(crate) mod cell;
 mod completion;
 mod error;
 mod history;
 mod lines;
-pub mod link_faults;
+pub(crate) mod link_faults;
 mod member;
 mod prompt;
 mod quorum_loss;
-pub mod run;
+pub(crate) mod run;
 mod tags;
 
-pub use run::{ChatError, ChatSetup, run};
+pub(crate) use run::{ChatError, ChatSetup, run};

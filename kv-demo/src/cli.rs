@@ -37,7 +37,8 @@ mod watch;
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use kv_admin::members::MembersFormat;
 use kv_config::tag::Tag;
-use kv_config::{ConfigError, SeedAddr, program};
+use kv_config::{ConfigError, SeedAddr};
+use kv_terminal::program;
 
 use access::TokenArgs;
 use backup::BackupArgs;
@@ -280,10 +281,10 @@ mod tests {
     fn the_commands_and_flags_that_doctor_advises_exist() {
         let text = concat!(
             include_str!("../admin/src/doctor.rs"),
-            include_str!("../../server/config/src/diagnosis/cell.rs"),
-            include_str!("../../server/config/src/diagnosis/gossip.rs"),
-            include_str!("../../server/config/src/diagnosis/host.rs"),
-            include_str!("../../server/config/src/diagnosis/services.rs")
+            include_str!("../../server/status/src/diagnosis/cell.rs"),
+            include_str!("../../server/status/src/diagnosis/gossip.rs"),
+            include_str!("../../server/status/src/diagnosis/host.rs"),
+            include_str!("../../server/status/src/diagnosis/services.rs")
         );
         let lines: Vec<_> = text.lines().filter(|line| !line.trim().starts_with("//")).collect();
         let (all, text) = (Cli::command(), lines.join("\n"));

@@ -6,9 +6,9 @@
 use std::error::Error;
 use std::process::ExitCode;
 
-use kv_cell::operate::OperateError;
-use kv_config::exit::{EXIT_UNANSWERED, NegativeAnswer};
+use kv_terminal::exit::{EXIT_UNANSWERED, NegativeAnswer};
 
+use crate::cell::operate::OperateError;
 use crate::cli::Command;
 
 /// Returns whether a command only asks a running server a question.

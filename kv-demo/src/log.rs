@@ -4,11 +4,11 @@ use std::io::{self, Write};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use kv_config::program::Renaming;
+use kv_common::escape::hide_passwords;
+use kv_common::log_output::LogOutput;
 use kv_config::server_options::{LogFormat, LogLevel};
-use kv_config::terminal::escape;
-use rumormill_host::escape::hide_passwords;
-use rumormill_host::log_output::LogOutput;
+use kv_terminal::program::Renaming;
+use kv_terminal::terminal::escape;
 use tracing::Level;
 use tracing_subscriber::Layer as _;
 use tracing_subscriber::filter::{LevelFilter, Targets};
@@ -111,7 +111,7 @@ pub(crate) fn stop_with_reader() {
         // With no requested events, this only waits for the other end to close.
         let mut ends = [PollFd::new(log.as_fd(), PollFlags::empty())];
         while poll(&mut ends, PollTimeout::NONE) == Err(nix::errno::Errno::EINTR) {}
-        kv_config::signals::request_stop();
+        kv_terminal::signals::request_stop();
     };
     // Without this thread, the node simply keeps running.
     let _ = std::thread::Builder::new().name("log".to_owned()).spawn(watch);

@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use kv_admin::client::{NodeClient, RequestError};
 use kv_admin::services::{self, RENEW_EVERY, ServiceDefinition};
-use kv_config::child::{self, Job, POLL_INTERVAL, Signal};
+use kv_terminal::child::{self, Job, POLL_INTERVAL, Signal};
 #[cfg(target_os = "linux")]
-use kv_config::child::{BlockedSignals, helper};
-use kv_config::terminal::tell;
+use kv_terminal::child::{BlockedSignals, helper};
+use kv_terminal::terminal::tell;
 #[cfg(target_os = "linux")]
 use nix::unistd::Pid;
 use thiserror::Error;
@@ -184,7 +184,7 @@ mod parts {
     use std::process::ExitStatus;
 
     use kv_admin::services;
-    use kv_config::child::{BlockedSignals, KILL_AFTER, helper};
+    use kv_terminal::child::{BlockedSignals, KILL_AFTER, helper};
     use nix::sys::signal::{Signal, kill};
     use nix::unistd::Pid;
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use kv_config::signals;
-use kv_config::table;
+use kv_terminal::signals;
+use kv_terminal::table;
 
 /// Switches to the alternate screen without a cursor and without line wrapping.
 const BEGIN: &str = "\x1b[?1049h\x1b[?25l\x1b[?7l";

@@ -28,7 +28,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--list", action="store_true", help="list the sections with their needs, and exit")
     parser.add_argument("--write", action="store_true", help="also write the tables and plots into the manual")
     parser.add_argument("--programs", type=Path, metavar="DIR", help="use kv-demo and sim in DIR instead of a build")
-    parser.add_argument("--drivers", type=Path, metavar="DIR", help="use the programs of lab/networks in DIR")
+    parser.add_argument("--drivers", type=Path, metavar="DIR", help="use the programs of lab/peers/networks in DIR")
     parser.add_argument(
         "--out",
         type=Path,

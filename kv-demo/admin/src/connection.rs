@@ -9,9 +9,9 @@ use std::io::Write as _;
 use std::net::{IpAddr, TcpStream};
 use std::sync::OnceLock;
 
-use kv_config::port_diagnosis;
 use kv_config::secret::in_environment;
 use kv_config::{HTTP_TOKEN, SeedAddr};
+use kv_status::port_diagnosis;
 use rumormill_lock::Tls;
 use rumormill_lock::blocking::Client;
 use rumormill_lock::tls::explain_failure;

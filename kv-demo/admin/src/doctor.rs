@@ -1,6 +1,6 @@
 //! `kv-demo doctor`: lists the present faults of a node or of a cell's server, each with its fix.
 //!
-//! The command collects the evidence through the HTTP API, and prints the [judgement](kv_config::diagnosis) that the status
+//! The command collects the evidence through the HTTP API, and prints the [judgement](kv_status::diagnosis) that the status
 //! page shows too. If nothing answers, `doctor` checks whether a node's ports are free.
 
 mod report;
@@ -9,8 +9,8 @@ use std::io::{self, Write};
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 
 use kv_config::SEED_PORT;
-use kv_config::diagnosis::{CellReport, diagnose};
-use kv_config::terminal::{escape, escape_json};
+use kv_status::diagnosis::{CellReport, diagnose};
+use kv_terminal::terminal::{escape, escape_json};
 use serde_json::{Value, json};
 
 use self::report::Report;

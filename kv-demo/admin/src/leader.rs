@@ -2,8 +2,8 @@
 
 use std::io::{self, Write};
 
-use kv_config::answers::{BasisView, KnownLeader, LeaderQuery, LeaderView};
-use kv_config::terminal::{escape, escape_json};
+use kv_status::answers::{BasisView, KnownLeader, LeaderQuery, LeaderView};
+use kv_terminal::terminal::{escape, escape_json};
 
 use crate::client::{NodeClient, RequestError};
 use crate::members::{MembersFormat, format_duration};
@@ -66,8 +66,9 @@ fn sentence(view: &LeaderView) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use rumormill_group::election::Algorithm;
+
+    use super::*;
 
     #[test]
     fn the_leader_is_printed_with_its_guarantee() {

@@ -3,12 +3,12 @@
 use std::io::{self, Write};
 
 use clap::ValueEnum;
-use kv_config::answers::{
+use kv_config::tag::{Tag, format_tags, has_tags};
+use kv_status::answers::{
     BasisView, Change, LeaderView, MemberView, MembersBody, MembersView, RttView,
 };
-use kv_config::table::{Column, Sheet, width};
-use kv_config::tag::{Tag, format_tags, has_tags};
-use kv_config::terminal::{escape, escape_json, notify_if_slow};
+use kv_terminal::table::{Column, Sheet, width};
+use kv_terminal::terminal::{escape, escape_json, notify_if_slow};
 
 use crate::client::{NodeClient, RequestError};
 use crate::watch::Watch;
@@ -152,7 +152,7 @@ fn cells(member: &MemberView, view: &MembersView) -> Vec<String> {
         Some(BasisView::Hint { .. }) => " (may lead)",
         None => "",
     };
-    let tags = kv_config::member_role::user_tags(&member.tags);
+    let tags = kv_status::member_role::user_tags(&member.tags);
     vec![
         format!("{}{own}{leads}", escape(&member.name)),
         member.state.clone(),
@@ -213,7 +213,7 @@ pub(crate) fn format_duration(ms: u64) -> String {
 #[cfg(test)]
 mod tests {
     use kv_config::SeedAddr;
-    use kv_config::answers::ChangeKind;
+    use kv_status::answers::ChangeKind;
 
     use super::*;
 

@@ -6,12 +6,12 @@ use std::io::{self, Write};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use kv_config::answers::{JOIN_WAIT_MAX_MS, JoinOutcome, JoinView, MemberView};
 use kv_config::keys::KeyFileError;
-use kv_config::member_role::CELL;
-use kv_config::port_diagnosis::CELL_JOINED;
-use kv_config::terminal::{escape, escape_json};
 use kv_config::{BadSeed, Seed, SeedAddr};
+use kv_status::answers::{JOIN_WAIT_MAX_MS, JoinOutcome, JoinView, MemberView};
+use kv_status::member_role::CELL;
+use kv_status::port_diagnosis::CELL_JOINED;
+use kv_terminal::terminal::{escape, escape_json};
 use rumormill_net::Clock;
 use serde_json::json;
 use thiserror::Error;
@@ -230,8 +230,9 @@ mod tests {
     use std::io::{BufRead as _, BufReader, Read as _};
     use std::net::TcpListener;
 
+    use kv_status::answers::{AddressView, SeedView};
+
     use super::*;
-    use kv_config::answers::{AddressView, SeedView};
 
     #[test]
     fn a_join_prints_the_result_for_each_address() {

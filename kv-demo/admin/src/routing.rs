@@ -7,10 +7,11 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use kv_config::answers::MemberView;
-use kv_config::terminal::escape;
-use kv_config::{SeedAddr, member_role, port_diagnosis};
-use rumormill_basics::refusal_code::RefusalCode;
+use kv_basics::refusal_code::RefusalCode;
+use kv_config::SeedAddr;
+use kv_status::answers::MemberView;
+use kv_status::{member_role, port_diagnosis};
+use kv_terminal::terminal::escape;
 
 use crate::client::NodeClient;
 use crate::connection::http_flag;

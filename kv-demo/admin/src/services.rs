@@ -3,13 +3,13 @@
 use std::io::{self, Write};
 use std::time::Duration;
 
-use kv_config::answers::{NameView, ServiceView};
+use kv_basics::duration;
 use kv_config::names::start_of;
-use kv_config::program::rename;
-use kv_config::table::{Column, Sheet, width};
 use kv_config::tag::Tag;
-use kv_config::terminal::{escape, escape_json};
-use rumormill_basics::duration;
+use kv_status::answers::{NameView, ServiceView};
+use kv_terminal::program::rename;
+use kv_terminal::table::{Column, Sheet, width};
+use kv_terminal::terminal::{escape, escape_json};
 use serde_json::{Value, json};
 
 use crate::client::{NodeClient, RequestError, encode_path};

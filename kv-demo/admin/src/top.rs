@@ -2,10 +2,10 @@
 
 use std::fmt::Write as _;
 
-use kv_config::answers::{KeyView, MemberView, StatusView, StoreView, WriteView};
-use kv_config::table::{Column, NONE, Sheet};
 use kv_config::tag::format_tags;
-use kv_config::terminal::escape;
+use kv_status::answers::{KeyView, MemberView, StatusView, StoreView, WriteView};
+use kv_terminal::table::{Column, NONE, Sheet};
+use kv_terminal::terminal::escape;
 
 use crate::members::format_duration;
 use crate::services::{SERVICES, summary};
@@ -177,8 +177,9 @@ fn name(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use kv_status::answers::{LeaderView, MembersView};
+
     use super::*;
-    use kv_config::answers::{LeaderView, MembersView};
 
     fn view(members: usize) -> StatusView {
         let member = |number| MemberView {

@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use kv_config::terminal::{escape, escape_json};
-use kv_config::text_file::{self, TextError};
+use kv_terminal::terminal::{escape, escape_json};
+use kv_terminal::text_file::{self, TextError};
 use rumormill_coord::backup::{ESTIMATE_HEADER, KEYS_HEADER, REDIS_KEYS_HEADER, VERSION, ending};
 use rumormill_coord::command::SessionId;
 use rumormill_coord::restore::{self, DataRestore, KeyContent, RestoreError, Restored};
@@ -22,13 +22,13 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use thiserror::Error;
 
-pub use self::destination::{is_standard_stream, save_download};
+pub(crate) use self::destination::{is_standard_stream, save_download};
 use self::progress::Progress;
 pub(crate) use self::progress::RestoreProgress;
-use crate::keys::KeyRestorer;
-use crate::operate::is_without_leader;
-use crate::redis_data::{self, DataRestorer, DataSnapshot};
-use crate::restore_turn::Turn;
+use crate::cell::keys::KeyRestorer;
+use crate::cell::operate::is_without_leader;
+use crate::cell::redis_data::{self, DataRestorer, DataSnapshot};
+use crate::cell::restore_turn::Turn;
 
 /// Maximum size in bytes of a backup that is restored from a pipe or a device, which might never end.
 const PIPED_LEN_MAX: u64 = 4 << 30;
@@ -37,7 +37,7 @@ const BUFFER_LEN: usize = 256 << 10;
 
 /// Reason why a backup or restore failed: one line that names the fix.
 #[derive(Debug, Error)]
-pub enum BackupError {
+pub(crate) enum BackupError {
     /// The request to the cell failed.
     #[error(transparent)]
     Client(#[from] ClientError),
@@ -132,7 +132,7 @@ struct Version {
 /// # Errors
 ///
 /// [`BackupError`]
-pub fn backup(
+pub(crate) fn backup(
     client: &Client,
     path: &Path,
     is_stale: bool,
@@ -316,7 +316,7 @@ fn flags(value: &Value) -> Option<u64> {
 /// # Errors
 ///
 /// [`BackupError`]
-pub fn restore(
+pub(crate) fn restore(
     client: &Client,
     path: &Path,
     overwrite: bool,
@@ -382,8 +382,8 @@ mod tests {
     #[test]
     fn backups_of_all_versions_open() {
         let path = Path::new("backup.json");
-        let first = read(path, include_str!("../tests/backups/1.json")).unwrap();
-        let second = read(path, include_str!("../tests/backups/2.json")).unwrap();
+        let first = read(path, include_str!("../../tests/backups/1.json")).unwrap();
+        let second = read(path, include_str!("../../tests/backups/2.json")).unwrap();
         assert_eq!((first.keys.len(), &first.keys), (2, &second.keys));
         assert_eq!((&first.keys["color"].value[..], first.keys["color"].flags), (&b"green"[..], 7));
         assert!(first.keys["alive"].owner.is_some() && first.redis.is_none());
@@ -395,8 +395,10 @@ mod tests {
 
     #[test]
     fn backups_are_written_as_all_releases_write_them_and_no_part_passes_for_the_whole() {
-        let files =
-            [include_str!("../tests/backups/1.json"), include_str!("../tests/backups/2.json")];
+        let files = [
+            include_str!("../../tests/backups/1.json"),
+            include_str!("../../tests/backups/2.json"),
+        ];
         for file in files.into_iter().chain(["[]\n"]) {
             let keys = read(Path::new("backup.json"), file).unwrap().keys;
             let redis =
@@ -423,7 +425,7 @@ mod tests {
     #[test]
     fn files_that_are_not_backups_are_refused() {
         let path = Path::new("backup.json");
-        let second = include_str!("../tests/backups/2.json");
+        let second = include_str!("../../tests/backups/2.json");
         let newer = read(path, &second.replace("\"version\":2", "\"version\":3")).unwrap_err();
         assert!(newer.to_string().contains("a newer program"), "{newer}");
         for odd in ["", "{}", "[1]", "{\"version\":2}", &second[..second.len() / 2]] {

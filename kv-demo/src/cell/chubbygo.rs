@@ -3,8 +3,8 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use kv_config::text_file::{self, TextError};
 use kv_config::{BadAddr, BadSeed, Seed, SeedAddr};
+use kv_terminal::text_file::{self, TextError};
 use rumormill_coord::disk::Fsync;
 use serde::Deserialize;
 use thiserror::Error;
@@ -17,7 +17,7 @@ pub(crate) const HTTP_PORT_OFFSET: u16 = 1_000;
 
 /// Error of a configuration file of ChubbyGo: one line that names the fix.
 #[derive(Debug, Error)]
-pub enum ChubbyGoError {
+pub(crate) enum ChubbyGoError {
     /// The file cannot be read as text.
     #[error("{}: {source}", path.display())]
     File {
@@ -90,19 +90,19 @@ struct ClientFile {
 
 /// Settings of a server, as read from `server_config.json`.
 #[derive(Debug, PartialEq, Eq)]
-pub struct ServerConfig {
+pub(crate) struct ServerConfig {
     /// Gossip address to listen on.
-    pub bind: SocketAddr,
+    pub(crate) bind: SocketAddr,
     /// Address of the HTTP API.
-    pub http: SocketAddr,
+    pub(crate) http: SocketAddr,
     /// Addresses of the other servers.
-    pub seeds: Vec<Seed>,
+    pub(crate) seeds: Vec<Seed>,
     /// Number of servers, this one included.
-    pub expect: usize,
+    pub(crate) expect: usize,
     /// Data directory: the path of ChubbyGo's snapshot file without its extension.
-    pub data_dir: PathBuf,
+    pub(crate) data_dir: PathBuf,
     /// When writes are synced to disk, relative to their acknowledgement.
-    pub fsync: Fsync,
+    pub(crate) fsync: Fsync,
 }
 
 fn read<T: for<'a> Deserialize<'a>>(path: &Path, what: &'static str) -> Result<T, ChubbyGoError> {
@@ -123,7 +123,7 @@ fn is_local(seed: &Seed) -> bool {
 /// # Errors
 ///
 /// [`ChubbyGoError`]
-pub fn server(path: &Path) -> Result<ServerConfig, ChubbyGoError> {
+pub(crate) fn server(path: &Path) -> Result<ServerConfig, ChubbyGoError> {
     let file: ServerFile = read(path, "server_config.json")?;
     let port = file.myport.trim_start_matches(':').parse::<u16>().ok();
     let ports = port.and_then(|port| Some((port, port.checked_add(HTTP_PORT_OFFSET)?)));
@@ -155,7 +155,7 @@ pub fn server(path: &Path) -> Result<ServerConfig, ChubbyGoError> {
 /// # Errors
 ///
 /// [`ChubbyGoError`]
-pub fn http_addrs(path: &Path) -> Result<Vec<String>, ChubbyGoError> {
+pub(crate) fn http_addrs(path: &Path) -> Result<Vec<String>, ChubbyGoError> {
     let file: ClientFile = read(path, "client_config.json")?;
     let http = |addr: &String| {
         let wrong =

@@ -7,9 +7,9 @@ use rumormill_lock::ClientError;
 use rumormill_lock::blocking::Client;
 use serde_json::{Value, json};
 
-use crate::backup::RestoreProgress;
-use crate::operate::parse;
-use crate::restore_turn::Turn;
+use crate::cell::backup::RestoreProgress;
+use crate::cell::operate::parse;
+use crate::cell::restore_turn::Turn;
 
 /// Parses a key of a response. `None` if the key does not exist.
 fn parse_key(record: &Value) -> Result<Option<CurrentKey>, ClientError> {

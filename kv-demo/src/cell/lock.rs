@@ -2,7 +2,7 @@
 
 mod error;
 #[cfg(target_os = "linux")]
-pub mod keeper;
+pub(crate) mod keeper;
 mod leftovers;
 #[cfg(target_os = "linux")]
 mod pipes;
@@ -16,9 +16,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 #[cfg(target_os = "linux")]
-use kv_config::child::helper::CleanupProcess;
-use kv_config::child::{self, KILL_AFTER, POLL_INTERVAL, Signal};
-use kv_config::terminal::tell;
+use kv_terminal::child::helper::CleanupProcess;
+use kv_terminal::child::{self, KILL_AFTER, POLL_INTERVAL, Signal};
+use kv_terminal::terminal::tell;
 #[cfg(target_os = "linux")]
 use nix::unistd::Pid;
 use rumormill_lock::ClientError;
@@ -28,13 +28,13 @@ use rumormill_net::Clock;
 
 #[cfg(target_os = "linux")]
 use self::keeper::Part;
-pub use error::LockError;
+pub(crate) use error::LockError;
 use runner::{Ending, Runner, Wakeup};
 
 /// Environment variable of the command with the lock's fencing token.
-pub const TOKEN: &str = "LOCK_TOKEN";
+pub(crate) const TOKEN: &str = "LOCK_TOKEN";
 /// Environment variable of the command with the lock's key.
-pub const KEY: &str = "LOCK_KEY";
+pub(crate) const KEY: &str = "LOCK_KEY";
 
 /// Interval at which the cell is asked whether the lock is still held. The session does not report that its
 /// key was deleted.
@@ -44,19 +44,19 @@ pub(crate) const EXIT_INTERRUPTED: i32 = 130;
 
 /// A command to run under a lock.
 #[derive(Debug)]
-pub struct LockedCommand {
+pub(crate) struct LockedCommand {
     /// Key of the lock.
-    pub key: String,
+    pub(crate) key: String,
     /// Exclusive or shared.
-    pub mode: Mode,
+    pub(crate) mode: Mode,
     /// Maximum time to wait for the lock.
-    pub timeout: Duration,
+    pub(crate) timeout: Duration,
     /// Minimum time from the acquisition of the lock to its release, whatever the command's exit status is.
-    pub hold: Duration,
+    pub(crate) hold: Duration,
     /// Time after which the lock expires if this process no longer renews it.
-    pub ttl: Duration,
+    pub(crate) ttl: Duration,
     /// Command with its arguments.
-    pub command: Vec<String>,
+    pub(crate) command: Vec<String>,
 }
 
 /// Progress of the command, which determines the effect of a signal. The mutex is held during each change, so
@@ -125,7 +125,7 @@ impl LockedCommand {
     /// # Errors
     ///
     /// [`LockError`]
-    pub fn run(&self, client: &Client) -> Result<ExitStatus, LockError> {
+    pub(crate) fn run(&self, client: &Client) -> Result<ExitStatus, LockError> {
         let stage = Arc::new(Mutex::new(Stage::Begins));
         let signalled = Arc::clone(&stage);
         child::on_signal(move |signal| lock(&signalled).on_signal(signal))

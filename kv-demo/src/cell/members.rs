@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use kv_config::terminal::escape;
-use rumormill_host::cell_tags::{ID, LOST_CELL, SERVED_CELL};
+use kv_common::cell_tags::{ID, LOST_CELL, SERVED_CELL};
+use kv_terminal::terminal::escape;
 use rumormill_lock::ClientError;
 use rumormill_lock::blocking::Client;
 use serde::Deserialize;
 
-use crate::redis_stats::parse;
+use crate::cell::redis_stats::parse;
 
 /// The status of a member that is alive, as in Serf.
 const ALIVE: u8 = 1;

@@ -5,18 +5,18 @@ mod status;
 use std::io::{self, Write};
 use std::time::Duration;
 
-use kv_config::terminal::{escape, escape_json, tell};
+use kv_terminal::terminal::{escape, escape_json, tell};
 use rumormill_coord::cell::Health;
 use rumormill_lock::ClientError;
 use rumormill_lock::blocking::Client;
 use serde_json::{Value, json};
 use thiserror::Error;
 
-pub use self::status::{status, write_status};
-pub(crate) use crate::redis_stats::parse;
+pub(crate) use self::status::{status, write_status};
+pub(crate) use crate::cell::redis_stats::parse;
 
 /// Reports that no server has answered, and that the request is repeated.
-pub fn tell_silence(why: &str) {
+pub(crate) fn tell_silence(why: &str) {
     tell(format!("no server of the cell has answered yet, retrying: {why}"));
 }
 
@@ -33,7 +33,7 @@ const ELECTION_CHECKS: usize = 15;
 
 /// Reason why an operation failed: one line that names the fix.
 #[derive(Debug, Error)]
-pub enum OperateError {
+pub(crate) enum OperateError {
     /// A request to the cell failed.
     #[error(transparent)]
     Client(#[from] ClientError),
@@ -66,7 +66,7 @@ pub enum OperateError {
 
 /// Output format of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
+pub(crate) enum Format {
     /// Text for people.
     Text,
     /// One JSON object in one line.
@@ -283,7 +283,7 @@ fn change_members(
 /// # Errors
 ///
 /// [`OperateError`]
-pub fn remove(
+pub(crate) fn remove(
     client: &Client,
     name: &str,
     format: Format,
@@ -310,7 +310,7 @@ pub fn remove(
 /// # Errors
 ///
 /// [`OperateError`]
-pub fn add(
+pub(crate) fn add(
     client: &Client,
     name: &str,
     format: Format,
@@ -329,7 +329,7 @@ pub fn add(
 /// # Errors
 ///
 /// [`OperateError`]
-pub fn transfer(
+pub(crate) fn transfer(
     client: &Client,
     name: Option<&str>,
     format: Format,

@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::path::Path;
 
-use kv_config::terminal::escape;
+use kv_terminal::terminal::escape;
 use rumormill_coord::serve::{Survivor, SurvivorError};
 use thiserror::Error;
 
-use crate::backup::describe_keys;
+use crate::cell::backup::describe_keys;
 
 /// Reason why no new cell was founded: one line that names the fix.
 #[derive(Debug, Error)]
-pub enum RecoverError {
+pub(crate) enum RecoverError {
     /// The server's data cannot be used.
     #[error(transparent)]
     Survivor(#[from] SurvivorError),
@@ -47,7 +47,11 @@ pub enum RecoverError {
 /// # Errors
 ///
 /// [`RecoverError`]; the data is then unchanged.
-pub fn recover(folder: &Path, lost: &[String], out: &mut impl Write) -> Result<(), RecoverError> {
+pub(crate) fn recover(
+    folder: &Path,
+    lost: &[String],
+    out: &mut impl Write,
+) -> Result<(), RecoverError> {
     let survivor = Survivor::open(folder)?;
     let remains = survivor.remains();
     let others: BTreeSet<_> =

@@ -11,9 +11,9 @@ use rumormill_lock::download::Download;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::backup::RestoreProgress;
-use crate::operate;
-use crate::restore_turn::Turn;
+use crate::cell::backup::RestoreProgress;
+use crate::cell::operate;
+use crate::cell::restore_turn::Turn;
 
 /// Path of the data in the HTTP API.
 const PATH: &str = "redis/data";

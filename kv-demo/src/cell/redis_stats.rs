@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use kv_config::terminal::escape;
+use kv_terminal::terminal::escape;
 use rumormill_lock::ClientError;
 use rumormill_lock::blocking::Client;
 use serde::Deserialize;

@@ -7,7 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::thread::sleep;
 use std::time::Duration;
 
-use kv_config::terminal::{escape, tell};
+use kv_terminal::terminal::{escape, tell};
 use rumormill_lock::blocking::{Client, Session};
 use rumormill_lock::{ClientError, Standing};
 use serde::Deserialize;

@@ -11,13 +11,16 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use kv_common::access::Access;
+use kv_common::log_output::LogOutput;
+use kv_common::tls::{HttpTls, TlsError, TlsFiles};
 use kv_config::keys::{KeyFile, KeyStore};
 use kv_config::resolve::Resolver;
 use kv_config::secret::{Secret, SecretError};
 use kv_config::server_options::{LogFormat, ServerOptions};
 use kv_config::settings::Settings;
-use kv_config::signals;
 use kv_config::{Preset, Seed, greeting};
+use kv_terminal::signals;
 use rumormill::{ConfigError, NameError};
 use rumormill_coord::cell::Cell;
 use rumormill_coord::cell::request::Freshness;
@@ -28,9 +31,6 @@ use rumormill_coord::serve::{
     Datacenter, ExtraOptions, Handle, Memory, Options, PEER_PORT_OFFSET, Pool, ServeError, Server,
     Wan, WanOptions,
 };
-use rumormill_host::access::Access;
-use rumormill_host::log_output::LogOutput;
-use rumormill_host::tls::{HttpTls, TlsError, TlsFiles};
 use rumormill_tokio::{Cluster, NodeOptions};
 use thiserror::Error;
 use tokio::net::TcpListener;
@@ -38,7 +38,7 @@ use tokio::sync::mpsc;
 
 use self::encryption_keys::EncryptionKeys;
 use self::membership::Membership;
-pub use self::plan::Plan;
+pub(crate) use self::plan::Plan;
 use self::redis_port::BoundRedisPort;
 use self::seeds::{follow_names, forget_start_addresses, initial_seeds};
 
@@ -50,75 +50,75 @@ const TRANSIENT_TICKS: u32 = 25;
 
 /// Configuration of a server.
 #[derive(Clone, Debug)]
-pub struct CellSetup {
+pub(crate) struct CellSetup {
     /// Name in the cluster. `None`: the address.
-    pub name: Option<String>,
+    pub(crate) name: Option<String>,
     /// Gossip address to listen on, UDP and TCP.
-    pub bind: SocketAddr,
+    pub(crate) bind: SocketAddr,
     /// Gossip address announced to other members, if different.
-    pub advertise: Option<SocketAddr>,
+    pub(crate) advertise: Option<SocketAddr>,
     /// Address for connections of the other servers. `None`: the gossip port + 1000, or any free port if that is taken.
-    pub peers: Option<SocketAddr>,
+    pub(crate) peers: Option<SocketAddr>,
     /// Address of the HTTP API.
-    pub http: SocketAddr,
+    pub(crate) http: SocketAddr,
     /// Bearer token required by the HTTP API.
-    pub http_token: Secret,
+    pub(crate) http_token: Secret,
     /// Address of the Redis port. `None` disables it.
-    pub resp: Option<SocketAddr>,
+    pub(crate) resp: Option<SocketAddr>,
     /// Password for clients of Redis.
-    pub resp_password: Secret,
+    pub(crate) resp_password: Secret,
     /// Certificate and key of the Redis port. If present, only TLS is accepted.
-    pub resp_tls: Option<TlsFiles>,
+    pub(crate) resp_tls: Option<TlsFiles>,
     /// Maximum memory for the data of Redis' clients, and the eviction policy. The leader's setting applies.
-    pub memory: Memory,
+    pub(crate) memory: Memory,
     /// Members to join.
-    pub seeds: Vec<Seed>,
+    pub(crate) seeds: Vec<Seed>,
     /// Datacentre of the server.
-    pub datacenter: Datacenter,
+    pub(crate) datacenter: Datacenter,
     /// Gossip with other datacentres. `None` disables it.
-    pub wan: Option<WanSetup>,
+    pub(crate) wan: Option<WanSetup>,
     /// Resolver for the names of seeds.
-    pub resolver: Resolver,
+    pub(crate) resolver: Resolver,
     /// Settings for gossip.
-    pub settings: Settings,
+    pub(crate) settings: Settings,
     /// Warnings about the configuration, to be logged.
-    pub hints: Vec<String>,
+    pub(crate) hints: Vec<String>,
     /// Directory of the server's data.
-    pub data_dir: PathBuf,
+    pub(crate) data_dir: PathBuf,
     /// When writes are synced to disk, relative to their acknowledgement.
-    pub fsync: Fsync,
+    pub(crate) fsync: Fsync,
     /// Number of servers that found a new cell; 0 to only join one.
-    pub expect: usize,
+    pub(crate) expect: usize,
     /// Settings that nodes have, too.
-    pub server: ServerOptions,
+    pub(crate) server: ServerOptions,
     /// Minimum TTL of new sessions.
-    pub session_ttl_min: Duration,
+    pub(crate) session_ttl_min: Duration,
     /// Address of a second Redis port, which presents itself as a Sentinel.
-    pub resp_sentinel: Option<SocketAddr>,
+    pub(crate) resp_sentinel: Option<SocketAddr>,
     /// File from which the keys in [`settings`](Self::settings) were read. Without it the keys cannot be changed.
-    pub key_file: Option<KeyFile>,
+    pub(crate) key_file: Option<KeyFile>,
     /// Named tokens and the audit log.
-    pub access: Access,
+    pub(crate) access: Access,
     /// TLS of the HTTP port. If present, only TLS is accepted.
-    pub http_tls: Option<HttpTls>,
+    pub(crate) http_tls: Option<HttpTls>,
 }
 
 /// Configuration of the gossip with other datacentres.
 #[derive(Clone, Debug)]
-pub struct WanSetup {
+pub(crate) struct WanSetup {
     /// Gossip address to listen on, UDP and TCP.
-    pub bind: SocketAddr,
+    pub(crate) bind: SocketAddr,
     /// Gossip address announced to other datacentres, if different.
-    pub advertise: Option<SocketAddr>,
+    pub(crate) advertise: Option<SocketAddr>,
     /// Address for requests from other datacentres. `None`: the gossip port + 1000, or any free port if that is taken.
-    pub peers: Option<SocketAddr>,
+    pub(crate) peers: Option<SocketAddr>,
     /// Members to join.
-    pub seeds: Vec<Seed>,
+    pub(crate) seeds: Vec<Seed>,
 }
 
 /// Reason why a server stopped or did not start: one line that names the fix.
 #[derive(Debug, Error)]
-pub enum CellError {
+pub(crate) enum CellError {
     /// The gossip settings contradict each other.
     #[error(transparent)]
     Config(#[from] ConfigError),
@@ -179,7 +179,7 @@ pub enum CellError {
 /// # Errors
 ///
 /// [`CellError`]
-pub fn run(setup: &CellSetup) -> Result<(), CellError> {
+pub(crate) fn run(setup: &CellSetup) -> Result<(), CellError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let system = |source| CellError::System { what: "watch sockets", source };
     let mut setup = setup.clone();
@@ -193,7 +193,7 @@ pub fn run(setup: &CellSetup) -> Result<(), CellError> {
 /// # Errors
 ///
 /// The [`CellError`] that [`run`] would return.
-pub fn check(setup: &CellSetup) -> Result<Plan, CellError> {
+pub(crate) fn check(setup: &CellSetup) -> Result<Plan, CellError> {
     let plan = Plan::new(setup)?;
     for node in plan.wan_node.iter().chain([&plan.node]) {
         kv_config::advertised::check(node.bind, node.advertise).map_err(ServeError::from)?;
@@ -228,7 +228,7 @@ async fn serve(setup: &CellSetup, key_store: Option<KeyStore>) -> Result<(), Cel
     let Plan { token, password, redis_tls, node, wan_node } = Plan::new(setup)?;
     let (addr, bind_error) = (setup.http, |source| CellError::Bind { addr: setup.http, source });
     let listener = TcpListener::bind(addr).await.map_err(bind_error)?;
-    rumormill_host::socket::set_server_options(&listener);
+    kv_common::socket::set_server_options(&listener);
     let redis =
         setup.resp.map(|addr| BoundRedisPort::new(addr, setup, password, redis_tls)).transpose()?;
     let http = listener.local_addr().map_err(bind_error)?;

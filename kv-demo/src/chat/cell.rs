@@ -9,16 +9,16 @@ use std::io::{self, Write as _};
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
-use kv_config::signals;
-use kv_config::terminal::{escape, escape_json};
+use kv_terminal::signals;
+use kv_terminal::terminal::{escape, escape_json};
 use rumormill_lock::blocking::Client;
 use rumormill_lock::{ClientError, Entry, Tree};
 
-use crate::error::ChatError;
-use crate::history::LINES_MAX;
-use crate::lines;
-use crate::prompt::{self, print_above, print_notice};
-use crate::run::EXIT_INTERRUPTED;
+use crate::chat::error::ChatError;
+use crate::chat::history::LINES_MAX;
+use crate::chat::lines;
+use crate::chat::prompt::{self, print_above, print_notice};
+use crate::chat::run::EXIT_INTERRUPTED;
 
 /// Maximum wait of one request for new lines. The end of the input is noticed within the same time.
 const WAIT: Duration = Duration::from_secs(1);
@@ -35,7 +35,12 @@ const LINES_KEPT: usize = 1_000;
 /// # Errors
 ///
 /// [`ChatError`]
-pub fn run(client: &Client, group: &str, name: &str, is_json: bool) -> Result<(), ChatError> {
+pub(crate) fn run(
+    client: &Client,
+    group: &str,
+    name: &str,
+    is_json: bool,
+) -> Result<(), ChatError> {
     let system = |source| ChatError::System { what: "draw a number", source };
     let _turn = prompt::TerminalGuard;
     let on_signal = || {

@@ -10,7 +10,7 @@ use thiserror::Error;
 
 /// Reason why a chat could not start or finish. The message names the fix.
 #[derive(Debug, Error)]
-pub enum ChatError {
+pub(crate) enum ChatError {
     /// Contradictory gossip parameters.
     #[error(transparent)]
     Config(#[from] ConfigError),

@@ -8,11 +8,11 @@ use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel, sync_channel};
 use std::thread::{Builder, JoinHandle};
 
 use bytes::Bytes;
-use kv_config::text_file::decode_stream;
+use kv_terminal::text_file::decode_stream;
 
-use crate::error::ChatError;
-use crate::history::LINE_LEN_MAX;
-use crate::prompt::{Keyboard, print_above, print_notice};
+use crate::chat::error::ChatError;
+use crate::chat::history::LINE_LEN_MAX;
+use crate::chat::prompt::{Keyboard, print_above, print_notice};
 
 /// Maximum number of lines read before they can be sent.
 const READ_AHEAD: usize = 64;

@@ -16,11 +16,11 @@ const HELD_MAX: usize = 10_000;
 
 /// Faults of the links to other members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LinkFaults {
+pub(crate) struct LinkFaults {
     /// Average delay. Each message is delayed by a random time from 0 to twice as much.
-    pub delay: Duration,
+    pub(crate) delay: Duration,
     /// Share of dropped messages.
-    pub drop: Ratio,
+    pub(crate) drop: Ratio,
 }
 
 /// A group member with simulated link faults.
@@ -28,9 +28,9 @@ pub struct LinkFaults {
 /// With faults, a broadcast is sent as one copy per member, so that each copy can be delayed or dropped on its own.
 /// Without faults, the core spreads broadcasts as usual.
 #[derive(Debug)]
-pub struct FaultyMulticast {
+pub(crate) struct FaultyMulticast {
     /// The member itself. Send with [`FaultyMulticast::multicast`], which records the time.
-    pub member: Multicast,
+    pub(crate) member: Multicast,
     own: Peer,
     link_faults: LinkFaults,
     rng: Chance,
@@ -44,7 +44,7 @@ pub struct FaultyMulticast {
 impl FaultyMulticast {
     /// Adds link faults to the member `own`. `seed` determines the fate of each message.
     #[must_use]
-    pub fn new(own: Peer, member: Multicast, link_faults: LinkFaults, seed: u64) -> Self {
+    pub(crate) fn new(own: Peer, member: Multicast, link_faults: LinkFaults, seed: u64) -> Self {
         Self {
             member,
             own,
@@ -62,7 +62,7 @@ impl FaultyMulticast {
     /// # Errors
     ///
     /// [`Refused`] if nothing was sent.
-    pub fn multicast(&mut self, now: Instant, message: Bytes) -> Result<(), Refused> {
+    pub(crate) fn multicast(&mut self, now: Instant, message: Bytes) -> Result<(), Refused> {
         self.now = now;
         self.member.multicast(now, message)
     }

@@ -5,21 +5,21 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use kv_config::greeting::SilentSeeds;
-use kv_config::port_diagnosis::why_not_joined;
-use kv_config::terminal::escape;
+use kv_status::port_diagnosis::why_not_joined;
+use kv_terminal::terminal::escape;
 use rumormill::{Event, EventKind, Instant, LEAVE_LIMIT, MemberState, Node, drain_limit};
 use rumormill_group::multicast::{self, LeaveStatus};
 use rumormill_group::{MachineDriver, Peer};
 use rumormill_mio::{App, Ctl, NodeKey};
 
-use crate::completion::{AwaitedMembers, Progress, StallTimer};
-use crate::error::ChatError;
-use crate::history::{ChatLine, History, MergeResult};
-use crate::lines::{Input, LinePrinter};
-use crate::link_faults::FaultyMulticast;
-use crate::prompt::print_notice;
-use crate::quorum_loss::QuorumLoss;
-use crate::tags::{END_TAG, ORDER_TAG, Tags};
+use crate::chat::completion::{AwaitedMembers, Progress, StallTimer};
+use crate::chat::error::ChatError;
+use crate::chat::history::{ChatLine, History, MergeResult};
+use crate::chat::lines::{Input, LinePrinter};
+use crate::chat::link_faults::FaultyMulticast;
+use crate::chat::prompt::print_notice;
+use crate::chat::quorum_loss::QuorumLoss;
+use crate::chat::tags::{END_TAG, ORDER_TAG, Tags};
 
 /// Command from another thread to the event loop.
 #[derive(Clone, Copy, Debug)]

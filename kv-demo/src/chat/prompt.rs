@@ -9,8 +9,8 @@ use std::io::{self, Read, Write as _};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use kv_config::table;
-use kv_config::terminal::{self, escape};
+use kv_terminal::table;
+use kv_terminal::terminal::{self, escape};
 
 /// Current prompt. `None` if the terminal is in normal mode.
 static PROMPT: Mutex<Option<Prompt>> = Mutex::new(None);

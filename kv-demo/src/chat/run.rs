@@ -6,18 +6,19 @@ use std::time::Duration;
 
 use kv_config::resolve::{LookupResult, Resolver, host_names};
 use kv_config::settings::Settings;
-use kv_config::{Seed, greeting, signals};
+use kv_config::{Seed, greeting};
+use kv_terminal::signals;
 use rumormill::{Channel, Member, NodeName};
 use rumormill_group::MachineDriver;
 use rumormill_group::multicast::{self, Multicast, Order};
 use rumormill_mio::{Handle, NodeKey, NodeOptions, Runtime, entropy};
 
-pub use crate::error::ChatError;
-use crate::lines::{Input, LinePrinter};
-use crate::link_faults::{FaultyMulticast, LinkFaults};
-use crate::member::{Chat, ChatMember, Command, MemberOptions};
-use crate::prompt::{self, print_notice};
-use crate::tags::Tags;
+pub(crate) use crate::chat::error::ChatError;
+use crate::chat::lines::{Input, LinePrinter};
+use crate::chat::link_faults::{FaultyMulticast, LinkFaults};
+use crate::chat::member::{Chat, ChatMember, Command, MemberOptions};
+use crate::chat::prompt::{self, print_notice};
+use crate::chat::tags::Tags;
 
 /// Channel number of chats.
 const CHANNEL: Channel = Channel(4);
@@ -26,31 +27,31 @@ pub(crate) const EXIT_INTERRUPTED: i32 = 130;
 
 /// Options of a chat member.
 #[derive(Clone, Debug)]
-pub struct ChatSetup {
+pub(crate) struct ChatSetup {
     /// Group name. Members of the same group receive each other's lines.
-    pub group: String,
+    pub(crate) group: String,
     /// Delivery order. Must be the same for all members of a group.
-    pub order: Order,
+    pub(crate) order: Order,
     /// Minimum number of members before the first line is sent, including this one.
-    pub expect: usize,
+    pub(crate) expect: usize,
     /// Name shown to the other members. `None`: the node's address.
-    pub name: Option<String>,
+    pub(crate) name: Option<String>,
     /// Listening address for UDP and TCP.
-    pub bind: SocketAddr,
+    pub(crate) bind: SocketAddr,
     /// Members to join through.
-    pub seeds: Vec<Seed>,
+    pub(crate) seeds: Vec<Seed>,
     /// Parameters of gossip.
-    pub settings: Settings,
+    pub(crate) settings: Settings,
     /// Whether the member forwards the broadcasts of other memberlist programs.
-    pub forwards_foreign: bool,
+    pub(crate) forwards_foreign: bool,
     /// Simulated faults of the links to other members.
-    pub link_faults: LinkFaults,
+    pub(crate) link_faults: LinkFaults,
     /// Whether to stay until the input of all members has ended.
-    pub stays: bool,
+    pub(crate) stays: bool,
     /// Timeout without any progress for lines from a pipe.
-    pub timeout: Duration,
+    pub(crate) timeout: Duration,
     /// Command that others can join with, without the address. Printed at the start unless `None`.
-    pub invitation: Option<String>,
+    pub(crate) invitation: Option<String>,
 }
 
 /// Runs a chat member until the input has ended and all members have received the lines, or until a signal.
@@ -58,7 +59,7 @@ pub struct ChatSetup {
 /// # Errors
 ///
 /// [`ChatError`]
-pub fn run(setup: &ChatSetup) -> Result<(), ChatError> {
+pub(crate) fn run(setup: &ChatSetup) -> Result<(), ChatError> {
     let params = rumormill::Params::try_from(setup.settings.guest_config(setup.forwards_foreign))?;
     let system = |what| move |source| ChatError::System { what, source };
     let (mut runtime, handle) = Runtime::new(Chat::default())?;

@@ -4,7 +4,7 @@ use rumormill::{Instant, Member, MetaError, Node};
 
 use rumormill_group::multicast::Order;
 
-use crate::completion::Progress;
+use crate::chat::completion::Progress;
 
 const GROUP_TAG: &str = "chat";
 pub(crate) const ORDER_TAG: &str = "chat-order";

@@ -6,11 +6,9 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args, Subcommand};
+use kv_common::access::{Access, AccessFile, AuditFormat, AuditLog, NewToken, Prefixes, Rules};
 use kv_config::server_options::LogFormat;
-use kv_config::text_file::{self, expand_home};
-use rumormill_host::access::{
-    Access, AccessFile, AuditFormat, AuditLog, NewToken, Prefixes, Rules,
-};
+use kv_terminal::text_file::{self, expand_home};
 
 /// Maximum size of the access file in bytes, which is enough for some 20 000 tokens.
 const FILE_LEN_MAX: u64 = 4 << 20;

@@ -8,11 +8,11 @@ use std::time::Duration;
 use clap::Args;
 use kv_admin::client::NodeClient;
 use kv_admin::members::MembersFormat;
-use kv_cell::backup::{self, is_standard_stream};
 use kv_config::SeedAddr;
-use kv_config::terminal::notify_if_slow;
+use kv_terminal::terminal::notify_if_slow;
 
 use super::{HTTP_DEFAULT, values};
+use crate::cell::backup::{self, is_standard_stream};
 
 /// Maximum time for copying and downloading a store.
 const TIMEOUT: Duration = Duration::from_secs(3_600);
@@ -35,7 +35,7 @@ impl BackupArgs {
         if is_standard_stream(&self.file) && io::stdout().is_terminal() {
             return Err("a backup is binary: redirect standard output, or specify a file".into());
         }
-        kv_config::signals::clean_up_on_signal()?;
+        kv_terminal::signals::clean_up_on_signal()?;
         let progress = notify_if_slow("the node is copying its store".to_owned());
         let mut download = NodeClient::with_timeout(self.http.clone(), TIMEOUT).backup()?;
         drop(progress);

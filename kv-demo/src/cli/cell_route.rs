@@ -3,8 +3,8 @@
 use kv_admin::connection::http_flag;
 use kv_admin::routing::{explain_missing_cell, knows_local_server};
 use kv_config::SeedAddr;
-use kv_config::port_diagnosis;
-use kv_config::terminal::tell;
+use kv_status::port_diagnosis;
+use kv_terminal::terminal::tell;
 
 /// Explains why a command fails, if none of the addresses can lead to a cell. A silent address may be a server that is
 /// restarting, so the command keeps trying it.

@@ -8,14 +8,12 @@ use clap::Args;
 use clap::builder::{
     NonEmptyStringValueParser, PossibleValue, PossibleValuesParser, TypedValueParser,
 };
-use kv_chat::link_faults::LinkFaults;
-use kv_chat::{ChatError, ChatSetup};
 use kv_config::exposure::{self, Credential, Exposure, Insecure, InsecureParser, Port, PortKind};
 use kv_config::greeting::quoted;
 use kv_config::settings::Settings;
-use kv_config::terminal::tell;
 use kv_config::wire::{WireError, WireOptions};
 use kv_config::{Mode, Overrides, Preset, Seed, SeedAddr};
+use kv_terminal::terminal::tell;
 use rumormill_group::driver::GROUP_LEN_MAX;
 use rumormill_group::multicast::Order;
 use rumormill_group::multicast::total::Way;
@@ -24,6 +22,8 @@ use rumormill_sim::Ratio;
 use super::gossip_addr::{AddrLookup, GossipAddr, GossipAddrError};
 use super::incomplete_start::{IncompleteStart, Role, StartSettings};
 use super::values::{self, Listed, unlisted};
+use crate::chat::link_faults::LinkFaults;
+use crate::chat::{ChatError, ChatSetup};
 
 #[derive(Debug, Args)]
 pub(crate) struct ChatArgs {
@@ -143,7 +143,12 @@ impl ChatArgs {
             let name =
                 self.name.clone().unwrap_or_else(|| format!("process {}", std::process::id()));
             let client = super::cell::client(&self.cell);
-            return Ok(kv_chat::cell::run(&client, &self.group, &name, super::client::is_json())?);
+            return Ok(crate::chat::cell::run(
+                &client,
+                &self.group,
+                &name,
+                super::client::is_json(),
+            )?);
         }
         let wishes = WireOptions {
             label: self.label.clone(),
@@ -174,7 +179,7 @@ impl ChatArgs {
             stays: self.stay,
             timeout: millis(self.timeout),
         };
-        Ok(kv_chat::run(&setup)?)
+        Ok(crate::chat::run(&setup)?)
     }
 
     /// Refuses a chat that strangers could join.

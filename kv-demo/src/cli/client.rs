@@ -15,8 +15,8 @@ use clap::{Arg, ArgMatches, Command, value_parser};
 use kv_admin::connection;
 use kv_admin::members::MembersFormat;
 use kv_config::secret::Secret;
-use kv_config::text_file::expand_home;
 use kv_config::{HTTP_TOKEN, SeedAddr, read_switch};
+use kv_terminal::text_file::expand_home;
 use rumormill_lock::Tls;
 
 use super::values::{self, Scheme};

@@ -4,7 +4,7 @@ use std::io::{self, Write as _};
 
 use clap::{Args, ValueEnum};
 use clap_complete::aot::{Bash, Fish, Zsh, generate};
-use kv_config::program;
+use kv_terminal::program;
 
 use super::help;
 

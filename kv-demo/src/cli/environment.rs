@@ -16,11 +16,11 @@ use clap::builder::Resettable;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, Error, FromArgMatches as _, ValueHint};
-use kv_config::program;
-use kv_config::text_file::{expand_home, unquoted};
 use kv_config::{
     ConfigError, FileFlag, MemberFile, MemberKind, MemberQuery, Place, Problem, read_switch,
 };
+use kv_terminal::program;
+use kv_terminal::text_file::{expand_home, unquoted};
 
 use super::client::{ADDR, ClientSettings};
 use super::help::{self, brief, groups};

@@ -8,8 +8,8 @@ use std::fmt::Write as _;
 
 use clap::builder::StyledStr;
 use clap::{Arg, Command, CommandFactory as _};
-use kv_config::program;
-use kv_config::table;
+use kv_terminal::program;
+use kv_terminal::table;
 
 use super::{Cli, client};
 

@@ -11,10 +11,10 @@ use std::thread;
 use clap::Args;
 use clap::builder::TypedValueParser;
 use clap::error::ErrorKind;
-use kv_config::signals;
-use kv_config::terminal::escape;
 use kv_config::{RESP_PASSWORD, SeedAddr};
 use kv_import::{DatabaseChoice, Endpoint, Import, Intent, MissingKey, Outcome};
+use kv_terminal::signals;
+use kv_terminal::terminal::escape;
 
 use super::server::secret;
 use super::values;

@@ -11,12 +11,12 @@ use kv_admin::connection::http_flag;
 use kv_admin::kv::{KvError, OtherStore, Store, StoreKind, find_elsewhere, json};
 use kv_admin::routing::{explain_isolation, needs_node};
 use kv_config::SeedAddr;
-use kv_config::exit::NegativeAnswer;
 use kv_config::greeting::quoted;
 use kv_config::names::readable;
-use kv_config::port_diagnosis;
-use kv_config::terminal::{escape, tell};
+use kv_status::port_diagnosis;
 use kv_store::VALUE_LEN_MAX;
+use kv_terminal::exit::NegativeAnswer;
+use kv_terminal::terminal::{escape, tell};
 
 use super::client::{has_default_addr, is_json};
 use super::node_addr::choose_node;

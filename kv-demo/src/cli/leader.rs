@@ -6,8 +6,8 @@ use clap::Args;
 use kv_admin::client::{NodeClient, RequestError};
 use kv_admin::leader;
 use kv_admin::members::MembersFormat;
-use kv_config::answers::LeaderQuery;
 use kv_node::node::Algorithm;
+use kv_status::answers::LeaderQuery;
 
 use super::node_addr::{NodeAddrArgs, choose_node, quick_client};
 use super::values::algorithm;

@@ -4,15 +4,15 @@ use std::io::{self, IsTerminal as _};
 use std::process::ExitStatus;
 use std::time::Duration;
 
+#[cfg(target_os = "linux")]
+use crate::cell::lock::keeper::Part;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-#[cfg(target_os = "linux")]
-use kv_cell::lock::keeper::Part;
-use kv_cell::lock::{LockError, LockedCommand};
 use rumormill_lock::blocking::Mode;
 
 use super::cell::CellAddrArgs;
 use super::values;
+use crate::cell::lock::{LockError, LockedCommand};
 
 /// Default of `--wait` in milliseconds.
 const WAIT_DEFAULT_MS: u32 = 3_600_000;

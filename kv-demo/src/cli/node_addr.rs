@@ -6,8 +6,8 @@ use clap::Args;
 use kv_admin::client::NodeClient;
 use kv_admin::routing::explain_missing_node;
 use kv_config::SeedAddr;
-use kv_config::port_diagnosis;
-use kv_config::terminal::tell;
+use kv_status::port_diagnosis;
+use kv_terminal::terminal::tell;
 
 use super::{Command, HTTP_DEFAULT, client, values};
 

@@ -10,10 +10,10 @@ use kv_config::exposure::{Credential, Exposure, Insecure, Port, PortKind};
 use kv_config::secret::{Secret, in_environment};
 use kv_config::server_options::ServerOptions;
 use kv_config::tag::Tag;
-use kv_config::terminal::escape_json;
 use kv_config::wire::WireSettings;
 use kv_config::{FileFlag, HTTP_TOKEN, MemberFile, NodeOptions, RESP_PASSWORD, Seed};
 use kv_node::resp::{Memory, Policy, TlsFiles};
+use kv_terminal::terminal::escape_json;
 
 use super::access::AccessArgs;
 use super::gossip_addr::{AddrLookup, GossipAddr, GossipAddrError};

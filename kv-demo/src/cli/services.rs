@@ -12,8 +12,8 @@ use kv_admin::members::MembersFormat;
 use kv_admin::services::{self, HealthCheck, ServiceDefinition};
 use kv_config::SeedAddr;
 use kv_config::tag::Tag;
-use kv_config::terminal::tell;
 use kv_node::services::ServicesConfig;
+use kv_terminal::terminal::tell;
 
 use super::HTTP_DEFAULT;
 use super::client::format;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use kv_config::program::VARIABLE_PREFIX;
+use kv_terminal::program::VARIABLE_PREFIX;
 
 /// Returns the name of the variable for the flag `long`, with the prefix `KV_DEMO_`.
 pub(super) fn variable_name(long: &str) -> String {
@@ -49,7 +49,7 @@ impl fmt::Display for SettingName {
         match self {
             Self::Flag(long) => write!(f, "--{long}"),
             Self::Variable(long) => {
-                f.write_str(&kv_config::program::variable_name(&variable_name(long)))
+                f.write_str(&kv_terminal::program::variable_name(&variable_name(long)))
             }
             Self::Key(key) => f.write_str(key),
         }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use rumormill_host::tls::{HttpTls, TlsFiles};
+use kv_common::tls::{HttpTls, TlsFiles};
 use rumormill_lock::Tls;
 
 #[derive(Clone, Debug, Args)]

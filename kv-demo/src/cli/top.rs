@@ -7,14 +7,15 @@ use std::time::Duration;
 use clap::Args;
 use kv_admin::client::NodeClient;
 use kv_admin::top;
-use kv_cell::operate::{self, Format};
-use kv_config::program::rename;
-use kv_config::terminal::{escape, escape_json};
-use kv_config::{port_diagnosis, table};
+use kv_status::port_diagnosis;
+use kv_terminal::program::rename;
+use kv_terminal::table;
+use kv_terminal::terminal::{escape, escape_json};
 
 use super::cell::client;
 use super::client::is_json;
 use super::node_addr::{NodeAddrArgs, choose_member};
+use crate::cell::operate::{self, Format};
 use crate::screen::Screen;
 
 /// Interval between updates.

@@ -8,8 +8,8 @@ use std::ffi::OsString;
 
 use clap::Error;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use kv_config::terminal::escape;
-use rumormill_host::escape::hide_passwords;
+use kv_common::escape::hide_passwords;
+use kv_terminal::terminal::escape;
 
 /// The text that stands for a hidden one.
 pub(super) const HIDDEN: &str = "…";

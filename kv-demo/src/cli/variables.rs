@@ -1,9 +1,9 @@
 //! Warnings about environment variables that look like ours but have no effect.
 
 use kv_config::names::nearest;
-use kv_config::program::{PREFERRED_PREFIX, VARIABLE_PREFIX};
-use kv_config::text_file::unquoted;
 use kv_config::{HTTP_TOKEN, RESP_PASSWORD};
+use kv_terminal::program::{PREFERRED_PREFIX, VARIABLE_PREFIX};
+use kv_terminal::text_file::unquoted;
 
 use super::client::{self, ADDR};
 use super::environment::{SERVERS, settings};

@@ -3,13 +3,13 @@
 use std::net::SocketAddr;
 
 use clap::Args;
-use kv_cell::serve::WanSetup;
 use kv_config::Seed;
 use rumormill_coord::serve::Datacenter;
 use rumormill_net::HostNames;
 
 use super::gossip_addr::{AddrLookup, GossipAddr, GossipAddrError};
 use super::values::{self, Listed, unlisted};
+use crate::cell::serve::WanSetup;
 
 /// Default port for gossip between datacentres, as for Consul.
 const WAN_PORT: u16 = 8302;

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read as _, Write as _, read_to_string};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 
+use kv_common::forward::RULES_REQUIRED;
+use kv_common::refusal_code::RefusalCode;
 use kv_node::node::http_routes;
 use rumormill_coord::http::route_patterns;
-use rumormill_host::forward::RULES_REQUIRED;
-use rumormill_host::refusal_code::RefusalCode;
 
 use crate::common::{Cell, Dir, Node, TIMEOUT, wait_for};
 

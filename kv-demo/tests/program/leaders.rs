@@ -1,8 +1,8 @@
 //! Leader election: by each node's own view, and by a majority.
 
 use kv_admin::client::NodeClient;
-use kv_config::answers::{BasisView, LeaderQuery, LeaderView};
 use kv_node::node::Algorithm;
+use kv_status::answers::{BasisView, LeaderQuery, LeaderView};
 
 use crate::common::{Dir, Node, binary, misuse, refusal, wait_for};
 

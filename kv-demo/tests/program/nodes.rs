@@ -3,7 +3,7 @@
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 
-use kv_config::answers::ChangeKind;
+use kv_status::answers::ChangeKind;
 
 use crate::common::{Dir, Node, binary, free_ports, lenient_http, strict_http, wait_for};
 

@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
+use kv_config::keys::{Fingerprint, KeyFile};
+use kv_status::answers::ChangeKind;
+use rumormill::Keyring;
+
 use crate::common::dns::Dns;
 use crate::common::{Cell, Dir, Node, binary, free_ports, lenient_http, refusal, wait_for};
-use kv_config::answers::ChangeKind;
-use kv_config::keys::{Fingerprint, KeyFile};
-use rumormill::Keyring;
 
 /// Runs `kv-demo COMMAND --http ADDR`.
 fn run_at(node: &Node, words: &[&str]) -> Output {

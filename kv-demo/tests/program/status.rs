@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use kv_admin::client::NodeClient;
-use kv_config::answers::{ChangeKind, StatusView};
+use kv_status::answers::{ChangeKind, StatusView};
 
 use crate::common::{Cell, Dir, Node, binary, lenient_http, strict_http, wait_for};
 

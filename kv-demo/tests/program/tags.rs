@@ -4,8 +4,9 @@ use std::fs::File;
 use std::path::PathBuf;
 use std::process::{Child, Stdio};
 
+use kv_status::answers::ChangeKind;
+
 use crate::common::{Dir, Node, binary, misuse, refusal, signal_process, wait_for};
-use kv_config::answers::ChangeKind;
 
 /// Output of `kv-demo members` for a node.
 fn shown(node: &Node, flags: &[&str]) -> String {
@@ -189,7 +190,7 @@ fn changes_missed_during_a_slow_handler_are_caught_up() {
     a.wait_live(2);
     wait_for("the node has forgotten when b joined", || {
         let _ = binary().args(["join", "--http", &a.http.to_string()]).args(&nobody).output();
-        let changes: Vec<kv_config::answers::Change> =
+        let changes: Vec<kv_status::answers::Change> =
             serde_json::from_str(&a.get("/events").1).unwrap();
         (!changes.iter().any(|it| it.what == ChangeKind::Joined && it.member == "b")).then_some(())
     });

@@ -25,7 +25,7 @@ DELIVERED_PERCENT_MIN = 99
 
 def measure_packets(bench: Bench) -> list[str]:
     # The program exits with code 1 if it misses a bar of its own, and the page must show such figures too.
-    output = bench.run("cargo run --release --locked", directory=ROOT / "lab/compare", exit_codes=(0, 1))
+    output = bench.run("cargo run --release --locked", directory=ROOT / "lab/peers/packets", exit_codes=(0, 1))
     rows = [
         [PACKET_TASKS[task], format_number(int(members)), ours, foca, memberlist]
         for task, members, ours, foca, _, memberlist, *_ in read_rows(output)
@@ -121,7 +121,7 @@ def measure_multicast(bench: Bench) -> list[str]:
 
 
 SECTIONS = [
-    Section("packets", measure_packets, minutes=1, builds="lab/compare", needs=[GO]),
+    Section("packets", measure_packets, minutes=1, builds="lab/peers/packets", needs=[GO]),
     Section(
         "footprint",
         measure_footprint,

@@ -1,4 +1,4 @@
-"""Broadcasts on real processes, which `lab/networks` measures."""
+"""Broadcasts on real processes, which `lab/peers/networks` measures."""
 
 import json
 import math
@@ -10,7 +10,7 @@ from .section import GO, IP, ROOT_USER, Section, require_program
 from .text import format_number, format_table, note_missed
 
 LIBRARIES = {"rumormill": "Rumormill", "iroh": "iroh-gossip", "gossipsub": "GossipSub"}
-# The share of late packets at which `lab/networks` warns of a busy machine.
+# The share of late packets at which `lab/peers/networks` warns of a busy machine.
 LATE_SHARE_MAX = 0.02
 STEADY_PHASE = "20kB x 10/s"
 FLOOD_PHASES = {"64B": "64 bytes", "1kB": "1 kB", "20kB": "20 kB", "1MB": "1 MB"}
@@ -19,7 +19,7 @@ FLOOD_PHASES = {"64B": "64 bytes", "1kB": "1 kB", "20kB": "20 kB", "1MB": "1 MB"
 def measure_scenario(bench: Bench, scenario: str) -> dict[str, list[dict[str, Any]]]:
     """Returns the results of each phase, in the order of `LIBRARIES`."""
     drivers: list[str | Path] = ["--bin", bench.drivers] if bench.drivers else []
-    output = bench.run(ROOT / "lab/networks/compare.py", scenario, "--save /dev/stdout", *drivers)
+    output = bench.run(ROOT / "lab/peers/networks/run.py", scenario, "--save /dev/stdout", *drivers)
     results = [json.loads(line) for line in output.splitlines() if line.startswith("{")]
     by_key = {(result["phase"], result["library"]): result for result in results}
     return {phase: [by_key[phase, library] for library in LIBRARIES] for phase, _ in by_key}
@@ -90,7 +90,7 @@ def format_mixed(result: dict[str, Any]) -> list[str]:
 
 def measure_mixed(bench: Bench) -> list[str]:
     drivers: list[str | Path] = ["--bin", bench.drivers] if bench.drivers else []
-    output = bench.run(ROOT / "lab/networks/mixed.py", *drivers)
+    output = bench.run(ROOT / "lab/peers/networks/mixed.py", *drivers)
     rows = [format_mixed(json.loads(line)) for line in output.splitlines() if line.startswith("{")]
     return [format_table(["Bulk data", "Write: median / p99, ms", "Request: median / p99, ms", "Bulk: Mbit/s"], rows)]
 
@@ -100,7 +100,7 @@ def measure_flood(bench: Bench) -> list[str]:
     rows = []
     for members, writers, variants in [(8, 1, "mio tokio key jumbo"), (3, 1, "mio"), (8, 4, "mio")]:
         load = f"--members {members} --writers {writers} --variants zenoh {variants}"
-        output = bench.run(ROOT / "lab/networks/flood.py", load, *drivers)
+        output = bench.run(ROOT / "lab/peers/networks/flood.py", load, *drivers)
         sizes = [json.loads(line) for line in output.splitlines() if line.startswith("{")]
         for variant in ["zenoh", *variants.split()]:
             times = [
@@ -114,9 +114,9 @@ def measure_flood(bench: Bench) -> list[str]:
 FLOOD_VARIANTS = {"zenoh": "Zenoh 1.7", "key": "mio with a key", "jumbo": "mio with jumbo frames"}
 NEEDS = [ROOT_USER, IP, GO, require_program("cc", "gcc")]
 SECTIONS = [
-    Section("networks", measure_ordinary, minutes=4, builds="lab/networks", needs=NEEDS),
-    Section("shared-lines", measure_lines, minutes=10, builds="lab/networks", needs=NEEDS),
-    Section("mixed-traffic", measure_mixed, minutes=2, builds="lab/networks", needs=NEEDS),
-    Section("zenoh", measure_flood, minutes=5, builds="lab/networks", needs=NEEDS),
-    Section("harder-networks", measure_harder, minutes=4, builds="lab/networks", needs=NEEDS),
+    Section("networks", measure_ordinary, minutes=4, builds="lab/peers/networks", needs=NEEDS),
+    Section("shared-lines", measure_lines, minutes=10, builds="lab/peers/networks", needs=NEEDS),
+    Section("mixed-traffic", measure_mixed, minutes=2, builds="lab/peers/networks", needs=NEEDS),
+    Section("zenoh", measure_flood, minutes=5, builds="lab/peers/networks", needs=NEEDS),
+    Section("harder-networks", measure_harder, minutes=4, builds="lab/peers/networks", needs=NEEDS),
 ]

@@ -1,4 +1,4 @@
-"""Broadcasts among distant sites in virtual time, which `lab/worlds` and `sim paths` measure."""
+"""Broadcasts among distant sites in virtual time, which `lab/peers/worlds` and `sim paths` measure."""
 
 import json
 from typing import Any
@@ -13,7 +13,7 @@ OVER_DIRECT = ["Median / direct", "p99 / direct"]
 
 
 def run_worlds(bench: Bench, arguments: str) -> str:
-    return bench.run("cargo run --release --locked --", arguments, directory=ROOT / "lab/worlds")
+    return bench.run("cargo run --release --locked --", arguments, directory=ROOT / "lab/peers/worlds")
 
 
 def measure_protocols(bench: Bench, arguments: str) -> dict[str, dict[str, Any]]:
@@ -76,14 +76,14 @@ def measure_paths(bench: Bench) -> list[str]:
 
 
 SECTIONS = [
-    Section("continents", measure_continents, minutes=2, is_virtual=True, builds="lab/worlds"),
-    Section("many-regions", measure_many_regions, minutes=1, is_virtual=True, builds="lab/worlds"),
+    Section("continents", measure_continents, minutes=2, is_virtual=True, builds="lab/peers/worlds"),
+    Section("many-regions", measure_many_regions, minutes=1, is_virtual=True, builds="lab/peers/worlds"),
     Section(
         "narrow-links",
         measure_narrow_links,
         minutes=2,
         is_virtual=True,
-        builds="lab/worlds",
+        builds="lab/peers/worlds",
         plot="docs/drawings/load.svg",
     ),
     Section("paths", measure_paths, minutes=2, is_virtual=True),

@@ -1,6 +1,6 @@
 //! Tables defined by their columns.
 
-use kv_config::table::{Column, Sheet};
+use kv_terminal::table::{Column, Sheet};
 
 /// A column with the function that formats its cell for a row.
 pub(crate) type Field<T> = (Column, fn(&T) -> String);

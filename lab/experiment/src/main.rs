@@ -4,9 +4,9 @@ use std::process::ExitCode;
 use std::{env, io};
 
 use clap::Parser;
-use kv_config::exit::is_broken_pipe;
-use kv_config::terminal::{escape, tell};
 use kv_lab::commands::{LabCommand, exit_code};
+use kv_terminal::exit::is_broken_pipe;
+use kv_terminal::terminal::{escape, tell};
 
 /// Experiments that measure gossip, with real processes or in virtual time.
 #[derive(Debug, Parser)]

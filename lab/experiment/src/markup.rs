@@ -1,6 +1,6 @@
 //! Text in HTML and SVG.
 
-use kv_config::terminal::needs_escape;
+use kv_terminal::terminal::needs_escape;
 
 /// Escapes text for HTML and SVG. Characters that change the direction of text are written as escapes, as on terminals.
 pub(crate) fn escaped(text: &str) -> String {

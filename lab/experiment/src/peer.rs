@@ -7,8 +7,8 @@ use std::io::Write;
 
 use bytes::Bytes;
 use kv_config::Mode;
-use kv_node_shared::{Arrival, Observer as _, Wall};
 use kv_store::plain::Version;
+use kv_thesis::{Arrival, Observer as _, Wall};
 use rumormill::{BroadcastError, Instant, Node};
 
 use crate::replica::{Replica, WriteError};

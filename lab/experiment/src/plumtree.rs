@@ -385,8 +385,9 @@ fn broadcast(world: &mut World<BroadcastObserver>, origin: usize, within: Durati
 
 #[cfg(test)]
 mod tests {
+    use kv_terminal::table::WIDTH_MAX;
+
     use super::*;
-    use kv_config::table::WIDTH_MAX;
 
     fn study(deaths: &[u32]) -> PlumtreeResults {
         let plan =

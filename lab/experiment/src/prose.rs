@@ -1,6 +1,6 @@
 //! Paragraphs and lists for a terminal.
 
-use kv_config::table::wrapped_after;
+use kv_terminal::table::wrapped_after;
 
 /// Returns whether two words are a number with its uncertainty or its unit, which must stay on one line.
 fn are_tied(first: &str, second: &str) -> bool {

@@ -3,14 +3,14 @@
 
 use bytes::Bytes;
 use kv_config::{Mode, core_mode};
-use kv_node_shared::CHANNEL;
-use kv_node_shared::thesis::{self, Snowflake, ThesisError};
 use kv_store::hlc::{Clock, FarFuture};
 use kv_store::plain::{
     CodecError, Entry, InvalidEntry, StateReader, TooLarge, Version, decode_write, encode_state,
     encode_write,
 };
 use kv_store::{Limits, Now, Origin, Store};
+use kv_thesis::CHANNEL;
+use kv_thesis::message::{self, Snowflake, ThesisError};
 use rumormill::Channel;
 use thiserror::Error;
 
@@ -92,7 +92,7 @@ impl Replica {
             origin: Bytes::copy_from_slice(name),
             store: Store::new(own, Limits::default(), [0; 16]),
             clock: Clock::default(),
-            snowflake: Snowflake::new(thesis::machine_of(name)),
+            snowflake: Snowflake::new(message::machine_of(name)),
             is_changed: false,
         }
     }
@@ -187,7 +187,7 @@ impl Replica {
                 self.apply(wall_ms, &key, entry)
             }
             Channel::BARE => {
-                let mut writes = thesis::read(payload, wall_ms)?;
+                let mut writes = message::read(payload, wall_ms)?;
                 writes.try_for_each(|(key, entry)| self.apply(wall_ms, &key, entry))
             }
             unknown => Err(ReadError::UnknownChannel(unknown)),

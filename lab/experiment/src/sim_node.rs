@@ -4,8 +4,8 @@ use core::net::SocketAddr;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use kv_node_shared::{Arrival, CHANNEL, Observer as _, Wall};
 use kv_store::plain::Version;
+use kv_thesis::{Arrival, CHANNEL, Observer as _, Wall};
 use rumormill::{Datagram, Event, EventKind, Instant};
 use rumormill_sim::{App, Ctl};
 

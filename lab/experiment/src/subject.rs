@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use kv_config::settings::Settings;
-use kv_node_shared::{Arrival, CHANNEL, Observer as _, Wall, wall, wall_before};
+use kv_thesis::{Arrival, CHANNEL, Observer as _, Wall, wall, wall_before};
 use rumormill::{ConfigError, Datagram, Event, EventKind, Instant, Node, Params};
 use rumormill_mio::{App, Ctl, Handle, HandleError, NodeKey, NodeOptions, Runtime, StartError};
 use thiserror::Error;

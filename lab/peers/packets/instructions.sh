@@ -2,9 +2,9 @@
 # Instructions per packet as callgrind counts them: at 10 000 members at most 1.2 times as many as
 # at 10. Without valgrind or gungraun-runner nothing is measured, and a line says so.
 set -euo pipefail
-cd "$(dirname "$0")/../.."
+cd "$(dirname "$0")/../../.."
 
-version=$(sed -n '/^name = "gungraun-runner"$/{n;s/version = "\(.*\)"/\1/p}' lab/compare/Cargo.lock)
+version=$(sed -n '/^name = "gungraun-runner"$/{n;s/version = "\(.*\)"/\1/p}' lab/peers/Cargo.lock)
 for tool in valgrind gungraun-runner; do
     if ! command -v "$tool" >/dev/null; then
         echo "skipped: instructions per packet: $tool is not installed" \
@@ -13,7 +13,7 @@ for tool in valgrind gungraun-runner; do
     fi
 done
 
-cargo bench --manifest-path lab/compare/Cargo.toml --locked --bench instructions | awk '
+cargo bench --manifest-path lab/peers/packets/Cargo.toml --locked --bench instructions | awk '
     /^instructions::/ { split($1, path, "::"); work = path[3]; size = $2; sub(/:.*/, "", size) }
     /Instructions:/ { split($2, counts, "|"); found[work, size] = counts[1]; works[work] = 1 }
     END {

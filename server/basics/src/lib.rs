@@ -11,6 +11,7 @@
 //! | [`duration`] | durations in Go's format |
 //! | [`escape`] | escaping of untrusted text |
 //! | [`file_limit`] | limit of open files, and so of connections |
+//! | [`fnv`] | a short hash that is the same on every node |
 //! | [`owner`] | owners of files to which the access is denied |
 //! | [`password`] | passwords and tokens |
 //! | [`refusal_code`] | codes of HTTP errors |
@@ -21,6 +22,7 @@ pub mod directory;
 pub mod duration;
 pub mod escape;
 pub mod file_limit;
+pub mod fnv;
 pub mod owner;
 pub mod password;
 pub mod refusal_code;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use rumormill_shared_map::{SharedMap, Versioned};
+use kv_cow_map::{SharedMap, Versioned};
 
 use crate::index::{IndexTable, Resource};
 use crate::record::ExternalNode;

@@ -6,7 +6,7 @@
 
 use core::hash::Hasher as _;
 
-use rumormill_shared_map::SharedMap;
+use kv_cow_map::SharedMap;
 use siphasher::sip::SipHasher13;
 
 /// Maximum increase of an index per change, so that no peer can cause an overflow.

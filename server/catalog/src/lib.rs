@@ -24,6 +24,6 @@ pub mod service;
 pub use builder::CatalogBuilder;
 pub use catalog::{Catalog, Host, HostAddress, Instance, Instances, Node, Services, prefer_steady};
 pub use index::Resource;
+pub use kv_cow_map::SharedMap;
 pub use record::{ExternalNode, Record};
-pub use rumormill_shared_map::SharedMap;
 pub use service::{Check, Health, Service, ServiceError, TaggedAddress, Weights};

@@ -6,7 +6,7 @@
 //! | [`http`] | the HTTP API |
 //! | [`redis`] | the Redis port |
 //!
-//! `kv-demo cell` is such a program: `kv-demo/cell/src/serve.rs` starts a server.
+//! `kv-demo cell` is such a program: `kv-demo/src/cell/serve.rs` starts a server.
 
 // Modules whose API changes with the protocol between servers are hidden from the documentation. They are public only
 // for this project's simulator, fuzzers and programs. The crate has these layers:

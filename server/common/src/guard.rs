@@ -8,7 +8,7 @@ use axum::extract::ConnectInfo;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-pub use rumormill_basics::password::{CONSUL_TOKEN, Password, fits_header, request_secret};
+pub use kv_basics::password::{CONSUL_TOKEN, Password, fits_header, request_secret};
 use tokio::time::Instant;
 
 use crate::http_error::HttpError;

@@ -53,4 +53,4 @@ pub mod tls;
 pub mod uptime;
 pub mod watermark;
 
-pub use rumormill_basics::{cell_tags, duration, escape, file_limit, refusal_code};
+pub use kv_basics::{cell_tags, duration, escape, file_limit, refusal_code};

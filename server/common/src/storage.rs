@@ -17,8 +17,8 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
+pub use kv_basics::owner::{OWN_THE_FOLDER, name_owner};
 use redb::{CompactionMode, Database};
-pub use rumormill_basics::owner::{OWN_THE_FOLDER, name_owner};
 
 use self::backend::open_database;
 pub use self::deletion::DeletionWatch;

@@ -36,10 +36,10 @@ impl fmt::Display for Insecure {
 /// `cell`. An unknown word in the variable waives nothing, so the command is then refused if it needs that word.
 #[must_use]
 pub fn waived(flag: &[Insecure]) -> Vec<Insecure> {
-    let variable = crate::program::variable("KV_DEMO_INSECURE").filter(|_| flag.is_empty());
+    let variable = kv_terminal::program::variable("KV_DEMO_INSECURE").filter(|_| flag.is_empty());
     let variable = variable.unwrap_or_default();
     let text = variable.to_string_lossy();
-    let words = crate::text_file::unquoted(&text).split(',');
+    let words = kv_terminal::text_file::unquoted(&text).split(',');
     let known = words.filter_map(|word| Insecure::from_str(word.trim(), true).ok());
     known.chain(flag.iter().copied()).collect()
 }

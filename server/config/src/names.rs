@@ -2,7 +2,7 @@
 
 use rumormill::NodeName;
 
-use crate::terminal::escape;
+use kv_terminal::terminal::escape;
 
 /// Returns a member's name as text. Bytes that are not UTF-8 are escaped.
 #[must_use]

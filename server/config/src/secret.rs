@@ -3,12 +3,12 @@
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-pub use rumormill_basics::password::Password;
-use rumormill_basics::password::fits_header;
+pub use kv_basics::password::Password;
+use kv_basics::password::fits_header;
 use thiserror::Error;
 use zeroize::Zeroizing;
 
-use crate::text_file::{self, TextError};
+use kv_terminal::text_file::{self, TextError};
 
 /// Maximum size of a password file, in bytes.
 const FILE_LEN_MAX: u64 = 4 << 10;
@@ -63,7 +63,7 @@ pub enum SecretError {
 /// or empty.
 #[must_use]
 pub fn in_environment(variable: &str) -> Option<Zeroizing<String>> {
-    let text = Zeroizing::new(crate::program::variable(variable)?.into_string().ok()?);
+    let text = Zeroizing::new(kv_terminal::program::variable(variable)?.into_string().ok()?);
     let text = text_file::unquoted(&text);
     (!text.is_empty()).then(|| Zeroizing::new(text.to_owned()))
 }
@@ -150,7 +150,7 @@ pub fn make_private(stream: impl std::os::fd::AsFd) {
     if file.metadata().is_ok_and(|metadata| metadata.is_file())
         && let Err(error) = file.set_permissions(std::fs::Permissions::from_mode(0o600))
     {
-        crate::terminal::tell(format!(
+        kv_terminal::terminal::tell(format!(
             "kv-demo: other users may be able to read the secret, because its file cannot get the mode 600 ({error})"
         ));
     }

@@ -129,7 +129,7 @@ impl WireOptions {
 /// encryption.
 fn lent_keys() -> Option<PathBuf> {
     let keys = PathBuf::from(std::env::var_os("CREDENTIALS_DIRECTORY")?).join("keys");
-    (keys.exists() && crate::program::variable("KV_DEMO_ENCRYPT_KEY_FILE").is_none())
+    (keys.exists() && kv_terminal::program::variable("KV_DEMO_ENCRYPT_KEY_FILE").is_none())
         .then_some(keys)
 }
 

@@ -3,7 +3,7 @@
 use rumormill::{Channel, Node, TrafficClass};
 
 /// Replication of the store.
-pub(crate) const STORE: Channel = kv_node_shared::CHANNEL;
+pub(crate) const STORE: Channel = kv_thesis::CHANNEL;
 /// Redis Pub/Sub messages.
 pub(crate) const PUBLISHED: Channel = Channel(2);
 /// Leader election.

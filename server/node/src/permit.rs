@@ -2,7 +2,7 @@
 
 use axum::http::Method;
 use bytes::Bytes;
-use rumormill_host::access::{Caller, Denied, Need, Scope};
+use kv_common::access::{Caller, Denied, Need, Scope};
 
 /// Permissions of which one is needed to change the node's own checks or an external node. Such a change affects
 /// services of any name.

@@ -3,15 +3,18 @@
 
 use std::sync::Arc;
 
+use kv_config::keys::{
+    Fingerprint, KeyChange, KeyChangeError, KeyFileError, KeyStore, KeyTextError, parse,
+};
+use kv_config::names;
 use rumormill::{Keyring, Node};
 use thiserror::Error;
 use tokio::sync::Mutex;
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::timeout;
 
-use super::{Fingerprint, KeyChange, KeyChangeError, KeyFileError, KeyStore, KeyTextError, parse};
 use crate::answers::{DISK_TIMEOUT, KeysView};
-use crate::{member_role, names};
+use crate::member_role;
 
 /// Maximum number of members that an error names.
 const NAMED_MAX: usize = 5;

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use rumormill::{Member, Node};
-pub use rumormill_basics::cell_tags::{
+pub use kv_basics::cell_tags::{
     DAMAGE, HEALTH, HTTP, LOST_CELL, NOISE, PORT as CELL, ROTATES_KEYS, SERVED_CELL,
 };
-use rumormill_basics::cell_tags::{EXPECT, ID, IDLE, MAX_LEVEL, MEMORY, REDIS, SILENT, WAN_PORT};
+use kv_basics::cell_tags::{EXPECT, ID, IDLE, MAX_LEVEL, MEMORY, REDIS, SILENT, WAN_PORT};
+use rumormill::{Member, Node};
 
-use crate::tag::Tags;
+use kv_config::tag::Tags;
 
 /// Tags that mark members other than nodes: chats and servers of a cell.
 pub const OTHERS: [&str; 2] = [CHAT, CELL];

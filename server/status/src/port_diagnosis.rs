@@ -5,11 +5,11 @@ use std::net::{TcpStream, ToSocketAddrs as _};
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use kv_basics::refusal_code::RefusalCode;
+use kv_config::SeedAddr;
 use rumormill::wire::DecodeError;
 use rumormill::{Node, StreamError, StreamFailure};
-use rumormill_basics::refusal_code::RefusalCode;
 
-use crate::SeedAddr;
 use crate::member_role::is_server_of_cell;
 
 /// Beginning of the message about a gossip address where another service answers.

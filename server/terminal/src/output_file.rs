@@ -13,8 +13,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-pub use rumormill_basics::descriptor::is_standard_output;
-use rumormill_basics::descriptor::{LINKS_MAX, is_descriptor, open_standard_output};
+pub use kv_basics::descriptor::is_standard_output;
+use kv_basics::descriptor::{LINKS_MAX, is_descriptor, open_standard_output};
 
 /// The start and the end of the name of every temporary file. The name omits the target, so that backups with the date in
 /// their names also clean up after each other.
@@ -77,7 +77,7 @@ pub fn replace(
         });
     let temporary = written.map_err(|error| name_largest_fragment(error, directory))?;
     fs::rename(&temporary.path, &path)?;
-    rumormill_basics::directory::sync_parent(&path)
+    kv_basics::directory::sync_parent(&path)
 }
 
 /// Removes the temporary files of this process. Signal handlers need this, because an exit runs no destructors.

@@ -5,7 +5,7 @@
 //! `\u{1b}`.
 //!
 //! ```
-//! use kv_config::terminal::escape;
+//! use kv_terminal::terminal::escape;
 //!
 //! assert_eq!(escape("München 図"), "München 図");
 //! assert_eq!(escape("\u{1b}[31mred\n"), r"\u{1b}[31mred\n");
@@ -18,8 +18,8 @@ use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread;
 use std::time::Duration;
 
-use rumormill_basics::escape::escape_with;
-pub use rumormill_basics::escape::{escape, needs_escape};
+use kv_basics::escape::escape_with;
+pub use kv_basics::escape::{escape, needs_escape};
 
 use crate::program;
 
@@ -42,7 +42,7 @@ pub fn tell(line: impl Display) {
     let _ = writeln!(
         io::stderr(),
         "{}",
-        escape(&program::rename(&rumormill_basics::escape::hide_passwords(&line.to_string())))
+        escape(&program::rename(&kv_basics::escape::hide_passwords(&line.to_string())))
     );
 }
 

@@ -6,7 +6,7 @@ use std::io::{self, BufRead, Read};
 use std::path::{Path, PathBuf};
 
 use encoding_rs_io::DecodeReaderBytesBuilder;
-use rumormill_basics::owner::name_owner;
+use kv_basics::owner::name_owner;
 use thiserror::Error;
 use zeroize::Zeroizing;
 

@@ -18,7 +18,7 @@ use core::fmt;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kv_config::fnv::Fnv1a;
+use kv_basics::fnv::Fnv1a;
 use kv_store::hlc::{Hlc, SKEW_MAX_MS};
 use kv_store::plain::{Entry, Version};
 use serde::Deserialize;
@@ -59,7 +59,7 @@ pub struct ThesisMessage {
 /// Encodes one write. A `value` of `None` deletes the key.
 ///
 /// ```
-/// use kv_node_shared::thesis::{MessageId, encode};
+/// use kv_thesis::message::{MessageId, encode};
 ///
 /// let message = encode(MessageId(1), b"mgossip", Some(b"better")).unwrap();
 /// assert_eq!(&message[9..], br#"{"Action":"add","Data":{"mgossip":"better"}}"#);

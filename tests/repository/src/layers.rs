@@ -100,7 +100,7 @@ fn a_folder_depends_only_on_those_above_it() {
 #[test]
 fn settings_need_neither_the_http_server_nor_the_database() {
     let (of_settings, of_node) = (reachable_crates("kv-config"), reachable_crates("kv-node"));
-    for name in ["rumormill-host", "axum", "hyper", "rustls", "redb"] {
+    for name in ["kv-common", "axum", "hyper", "rustls", "redb"] {
         assert!(of_node.contains(name), "a node no longer uses {name}: update this list");
         assert!(!of_settings.contains(name), "kv-config depends on {name}");
     }
@@ -111,7 +111,7 @@ fn settings_need_neither_the_http_server_nor_the_database() {
 fn the_lab_needs_no_server() {
     let of_lab = reachable_crates("kv-lab");
     let of_program = reachable_crates("kv-demo");
-    for name in ["kv-node", "rumormill-coord", "rumormill-host", "mimalloc", "mlua", "rustls"] {
+    for name in ["kv-node", "rumormill-coord", "kv-common", "mimalloc", "mlua", "rustls"] {
         assert!(of_program.contains(name), "kv-demo no longer uses {name}: update this list");
         assert!(!of_lab.contains(name), "kv-lab depends on {name}");
     }

@@ -3,8 +3,8 @@
 //! The commands support servers of this release and of the previous one. They do not refuse an older server in advance,
 //! because most requests still work there.
 
+use kv_basics::refusal_code::RefusalCode;
 use kv_config::SeedAddr;
-use rumormill_basics::refusal_code::RefusalCode;
 
 use super::NodeClient;
 use super::raw::RawResponse;

@@ -4,10 +4,10 @@ use std::io;
 use std::net::TcpStream;
 use std::time::Duration;
 
-use kv_config::diagnosis::{CellReport, Evidence, FailingCheck, is_loopback};
-use kv_config::member_role::SERVED_CELL;
-use kv_config::port_diagnosis;
-use rumormill_basics::refusal_code::RefusalCode;
+use kv_basics::refusal_code::RefusalCode;
+use kv_status::diagnosis::{CellReport, Evidence, FailingCheck, is_loopback};
+use kv_status::member_role::SERVED_CELL;
+use kv_status::port_diagnosis;
 
 use crate::client::{NodeClient, RequestError, explain_old_release};
 

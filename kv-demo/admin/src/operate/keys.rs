@@ -3,10 +3,11 @@
 use std::io::{self, Read as _, Write};
 use std::path::{Path, PathBuf};
 
-use kv_config::answers::KeysView;
+use kv_config::SeedAddr;
 use kv_config::keys::{self, KeyChange, KeyFile, KeyFileError};
-use kv_config::terminal::escape_json;
-use kv_config::{SeedAddr, text_file};
+use kv_status::answers::KeysView;
+use kv_terminal::terminal::escape_json;
+use kv_terminal::text_file;
 use rumormill::{Key, Keyring};
 use zeroize::Zeroizing;
 

@@ -6,9 +6,9 @@ use std::process::{Command, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use kv_config::child::{self, Group, Job, POLL_INTERVAL, Signal};
 use kv_config::tag::Tags;
-use kv_config::terminal::tell;
+use kv_terminal::child::{self, Group, Job, POLL_INTERVAL, Signal};
+use kv_terminal::terminal::tell;
 use rumormill_net::Clock;
 
 use super::tracker::MemberEvent;

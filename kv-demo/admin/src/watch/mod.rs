@@ -9,9 +9,9 @@ mod tracker;
 use std::io::{self, Write};
 
 pub use handler::{Handler, TIME_LIMIT};
-use kv_config::answers::{Change, ChangeKind, MembersView};
 use kv_config::tag::Tag;
-use kv_config::terminal::{escape_json, tell};
+use kv_status::answers::{Change, ChangeKind, MembersView};
+use kv_terminal::terminal::{escape_json, tell};
 
 use crate::client::{NodeClient, RequestError};
 use crate::members::{MembersFormat, format_change};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use kv_config::answers::{Change, ChangeKind, MemberView, MembersView};
 use kv_config::tag::{Tag, Tags, has_tags};
+use kv_status::answers::{Change, ChangeKind, MemberView, MembersView};
 
 /// Address and tags of a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -3,15 +3,15 @@
 use std::io::{self, BufWriter, Read, Write};
 use std::path::Path;
 
-use kv_config::output_file::{self, Readers};
-use kv_config::terminal::{escape_json, tell};
+use kv_terminal::output_file::{self, Readers};
+use kv_terminal::terminal::{escape_json, tell};
 use serde_json::json;
 
 use super::BackupError;
 
 /// Returns whether a path stands for standard output, as `-`, `/dev/stdout` and `/dev/fd/1` do.
 #[must_use]
-pub fn is_standard_stream(path: &Path) -> bool {
+pub(crate) fn is_standard_stream(path: &Path) -> bool {
     // A minimal container may lack the link `/dev/stdout`, and must not get a file of that name.
     path.as_os_str() == "-"
         || path.as_os_str() == "/dev/stdout"
@@ -53,7 +53,7 @@ pub(super) fn describe(path: &Path) -> String {
 /// # Errors
 ///
 /// [`BackupError`], also if the download is cut off.
-pub fn save_download(
+pub(crate) fn save_download(
     download: &mut dyn Read,
     path: &Path,
     is_json: bool,

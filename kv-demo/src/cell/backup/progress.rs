@@ -5,10 +5,10 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use kv_config::signals;
-use kv_config::terminal::tell;
+use kv_terminal::signals;
+use kv_terminal::terminal::tell;
 
-use crate::lock::EXIT_INTERRUPTED;
+use crate::cell::lock::EXIT_INTERRUPTED;
 
 /// Size in bytes below which a transfer is too short for a report.
 const REPORTED_FROM: u64 = 4 << 20;

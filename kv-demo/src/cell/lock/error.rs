@@ -5,7 +5,7 @@ use thiserror::Error;
 
 /// Reason why the command failed to start, or was ended.
 #[derive(Debug, Error)]
-pub enum LockError {
+pub(crate) enum LockError {
     /// A request to the cell failed.
     #[error(transparent)]
     Client(#[from] ClientError),

@@ -24,7 +24,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use kv_config::child::{BlockedSignals, Job, POLL_INTERVAL, helper, is_orphaned};
+use kv_terminal::child::{BlockedSignals, Job, POLL_INTERVAL, helper, is_orphaned};
 use nix::sys::signal::{SigEvent, SigSet, SigevNotify, Signal, killpg};
 use nix::sys::timer::{Expiration, Timer, TimerSetTimeFlags};
 use nix::time::ClockId;
@@ -47,7 +47,7 @@ const SHELL_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Role of a helper process, started by the program itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Part {
+pub(crate) enum Part {
     /// Ends this session if this parent process is killed while it waits for the lock.
     Closer(Pid, String),
     /// Runs the command under the lock. The descriptors are those of the pipes from and to the parent process.
@@ -89,7 +89,7 @@ impl Part {
     /// # Errors
     ///
     /// [`LockError`]
-    pub fn run(&self, client: &Client, command: &[String]) -> Result<ExitStatus, LockError> {
+    pub(crate) fn run(&self, client: &Client, command: &[String]) -> Result<ExitStatus, LockError> {
         let ended = match self {
             Self::Closer(parent, session) => {
                 helper::wait_for_parent(*parent).map(|()| end_session(session, client))

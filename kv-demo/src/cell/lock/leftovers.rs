@@ -3,8 +3,8 @@
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use kv_config::child::{Job, Signal};
-use kv_config::terminal::tell;
+use kv_terminal::child::{Job, Signal};
+use kv_terminal::terminal::tell;
 use rumormill_net::Clock;
 
 /// Time for which the remaining processes of a failed command may finish, such as a `tee` that writes its log.

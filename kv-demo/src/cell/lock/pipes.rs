@@ -7,7 +7,7 @@ use std::io::{self, BufRead as _, BufReader, Read, Write};
 use std::os::fd::RawFd;
 use std::time::Duration;
 
-use kv_config::child::Signal;
+use kv_terminal::child::Signal;
 use nix::time::ClockId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

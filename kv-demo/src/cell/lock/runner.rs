@@ -5,7 +5,7 @@
 
 use std::process::ExitStatus;
 
-use kv_config::child::Signal;
+use kv_terminal::child::Signal;
 
 #[cfg(not(target_os = "linux"))]
 pub(super) use self::direct::DirectRunner as Runner;
@@ -43,7 +43,7 @@ mod kept {
     use std::sync::mpsc::{self, Receiver, Sender, TryRecvError};
     use std::time::Duration;
 
-    use kv_config::child::{BlockedSignals, Job, Signal, helper};
+    use kv_terminal::child::{BlockedSignals, Job, Signal, helper};
     use nix::unistd::dup;
     use rumormill_lock::blocking::Session;
 
@@ -154,7 +154,7 @@ mod direct {
     use std::process::Command;
     use std::sync::mpsc::Sender;
 
-    use kv_config::child::{Job, Signal};
+    use kv_terminal::child::{Job, Signal};
     use rumormill_lock::Standing;
     use rumormill_lock::blocking::Session;
 

@@ -2,8 +2,8 @@
 
 use std::io::Write;
 
-use kv_config::table::{Column, Sheet, width};
-use kv_config::terminal::{escape, escape_json};
+use kv_terminal::table::{Column, Sheet, width};
+use kv_terminal::terminal::{escape, escape_json};
 use rumormill_coord::cell::Health;
 use rumormill_lock::blocking::Client;
 use serde_json::json;
@@ -12,8 +12,8 @@ use super::{
     CHECK_INTERVAL, Format, OperateError, Server, ServerList, VoterCounts, count_voters,
     query_servers,
 };
-use crate::members::Members;
-use crate::redis_stats::RedisStatistics;
+use crate::cell::members::Members;
+use crate::cell::redis_stats::RedisStatistics;
 
 /// Number of checks for which `cell status` waits for servers that catch up or look for the leader. Every server does
 /// so for a moment after an election, and gossip reports the end of that moment late.
@@ -25,7 +25,11 @@ const SETTLING_CHECKS: usize = 10;
 ///
 /// [`OperateError::Unhealthy`] unless the cell has a leader and all its servers are healthy, so that a script which
 /// restarts servers can stop. Any other [`OperateError`] if the status cannot be read.
-pub fn status(client: &Client, format: Format, out: &mut dyn Write) -> Result<(), OperateError> {
+pub(crate) fn status(
+    client: &Client,
+    format: Format,
+    out: &mut dyn Write,
+) -> Result<(), OperateError> {
     let is_settling =
         |server: &Server| matches!(server.health, Health::CatchingUp | Health::NoLeader);
     let mut list = query_servers(client)?;
@@ -45,7 +49,7 @@ pub fn status(client: &Client, format: Format, out: &mut dyn Write) -> Result<()
 /// # Errors
 ///
 /// [`OperateError`]
-pub fn write_status(
+pub(crate) fn write_status(
     client: &Client,
     format: Format,
     out: &mut dyn Write,

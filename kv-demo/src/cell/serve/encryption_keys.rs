@@ -2,15 +2,14 @@
 
 use std::sync::Arc;
 
-use kv_config::answers::KeysView;
-use kv_config::keys::{
-    KeyChange, KeyHolder, KeyManager, KeyStatus, KeyStore, RotationError, parse_install,
-};
+use kv_common::http_error::HttpError;
+use kv_common::http_server::key_routes::{self, KeyCredential, KeyRequest};
+use kv_config::keys::{KeyChange, KeyStore};
+use kv_status::answers::KeysView;
+use kv_status::key_manager::{KeyHolder, KeyManager, KeyStatus, RotationError, parse_install};
 use rumormill::{EventKind, Keyring};
 use rumormill_coord::http::HttpOptions;
 use rumormill_coord::serve::Pool;
-use rumormill_host::http_error::HttpError;
-use rumormill_host::http_server::key_routes::{self, KeyCredential, KeyRequest};
 use rumormill_tokio::Cluster;
 
 /// The gossip members of a server. Raft's connections and those between datacentres follow the keys of these members.

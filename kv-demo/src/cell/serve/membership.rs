@@ -4,17 +4,17 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv_config::answers::{MembersBody, StatusView};
-use kv_config::diagnosis::{Evidence, diagnose};
-use kv_config::membership::{
+use kv_common::address_hints::{GuessSettings, add_address_metrics};
+use kv_common::consul::to_json;
+use kv_common::http_error::HttpError;
+use kv_common::metrics::Metrics;
+use kv_status::answers::{MembersBody, StatusView};
+use kv_status::diagnosis::{Evidence, diagnose};
+use kv_status::membership::{
     AddressWarnings, ChangeLog, StatusBody, exclusions, gossip_status, members_view, now_ms,
     round_trip, subject,
 };
 use rumormill_coord::http::MemberSource;
-use rumormill_host::address_hints::{GuessSettings, add_address_metrics};
-use rumormill_host::consul::to_json;
-use rumormill_host::http_error::HttpError;
-use rumormill_host::metrics::Metrics;
 use rumormill_tokio::{Cluster, Events};
 use tokio::sync::watch;
 

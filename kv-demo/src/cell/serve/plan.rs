@@ -5,20 +5,20 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use kv_common::tls::TlsFiles;
 use kv_config::Preset;
-use kv_config::member_role::ROTATES_KEYS;
 use kv_config::settings::Settings;
+use kv_status::member_role::ROTATES_KEYS;
 use rumormill::NodeName;
 use rumormill_coord::http::AccessToken;
 use rumormill_coord::redis::{Password, ServerConfig};
 use rumormill_coord::serve::{HTTP, REDIS, ServeError, check_tags};
-use rumormill_host::tls::TlsFiles;
 use rumormill_tokio::NodeOptions;
 
 use super::{CellError, CellSetup, WanSetup};
 
 /// The validated settings of a server, with its secrets and certificates loaded.
-pub struct Plan {
+pub(crate) struct Plan {
     pub(super) token: Option<AccessToken>,
     pub(super) password: Option<Password>,
     pub(super) redis_tls: Option<Arc<ServerConfig>>,

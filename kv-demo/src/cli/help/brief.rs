@@ -10,8 +10,8 @@ use std::fmt::Write as _;
 use clap::builder::PossibleValue;
 use clap::error::ErrorKind;
 use clap::{Arg, Command, Error};
-use kv_config::program;
-use kv_config::table;
+use kv_terminal::program;
+use kv_terminal::table;
 
 /// Maximum number of lines at [`table::WIDTH`] columns.
 const LINES_MAX: usize = 45;

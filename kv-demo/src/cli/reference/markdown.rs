@@ -49,7 +49,7 @@ pub(super) fn wrap(start: &str, markdown: &str) -> String {
     let is_marker = |_: &str, word: &str| {
         ["-", "+", "#"].contains(&word) || word.trim_end_matches('.').parse::<u32>().is_ok()
     };
-    kv_config::table::wrapped_after(start, markdown, WIDTH, is_marker)
+    kv_terminal::table::wrapped_after(start, markdown, WIDTH, is_marker)
 }
 
 /// Formats a flag as an item of a list.

@@ -7,7 +7,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, mpsc};
 
-use rumormill_host::cell_tags::{HTTP, NOISE, SERVED_CELL};
+use kv_common::cell_tags::{HTTP, NOISE, SERVED_CELL};
 
 use super::retries::{ask, start_relay};
 use crate::common::{Cell, Dir, Node, TIMEOUT, binary, lenient_http, wait_for};

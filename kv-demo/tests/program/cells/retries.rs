@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use rumormill_host::tickets::LogPosition;
+use kv_common::tickets::LogPosition;
 
 use crate::common::{Cell, Dir, Node, TIMEOUT, signal_process, wait_for};
 

@@ -14,7 +14,7 @@ use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use kv_admin::client::NodeClient;
-use kv_config::answers::{Change, ChangeKind, MembersView};
+use kv_status::answers::{Change, ChangeKind, MembersView};
 use rumormill_mio::Clock;
 use tempfile::TempDir;
 

@@ -26,8 +26,8 @@ use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
-use kv_config::signals;
-use kv_node_shared::wall;
+use kv_terminal::signals;
+use kv_thesis::wall;
 use thiserror::Error;
 
 use activity::ActivityTimer;

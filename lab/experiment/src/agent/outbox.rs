@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-use kv_node_shared::wall;
+use kv_thesis::wall;
 
 use super::AgentError;
 use super::protocol::AgentMessage;

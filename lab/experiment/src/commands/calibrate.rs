@@ -4,7 +4,7 @@ use std::io::{self, Write as _};
 use std::path::Path;
 
 use clap::Args;
-use kv_config::exit::Outcome;
+use kv_terminal::exit::Outcome;
 
 use super::hosts::HostsArgs;
 use super::network::FileArgs;

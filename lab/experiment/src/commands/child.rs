@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::Args;
-use kv_config::exit::Outcome;
+use kv_terminal::exit::Outcome;
 
 use crate::agent::job::Job;
 use crate::agent::key::GossipKey;

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use clap::{Args, value_parser};
-use kv_config::exit::Outcome;
-use kv_config::terminal::tell;
+use kv_terminal::exit::Outcome;
+use kv_terminal::terminal::tell;
 
 use super::experiment::next_free_dir;
 use super::network::FileArgs;

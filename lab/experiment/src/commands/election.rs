@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use kv_config::flag_values::algorithm;
-use kv_config::table;
+use kv_terminal::table;
 use rumormill_group::election::Algorithm;
 
 use super::study::{Progress, StudyOutput};

@@ -4,8 +4,8 @@ use std::io::{self, Write as _};
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use kv_config::exit::Outcome;
-use kv_config::table;
+use kv_terminal::exit::Outcome;
+use kv_terminal::table;
 use rumormill::{Epidemic, Exchange, Stop};
 
 use super::values::given_or;

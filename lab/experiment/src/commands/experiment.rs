@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::{Args, Subcommand, ValueEnum};
-use kv_config::exit::Outcome;
 use kv_config::exposure::{self, Insecure, InsecureParser};
 use kv_config::flag_values::{self, Listed, unlisted};
 use kv_config::settings::{self, IneffectiveSetting};
-use kv_config::terminal::tell;
 use kv_config::{Mode, Overrides, Phase, Preset};
+use kv_terminal::exit::Outcome;
+use kv_terminal::terminal::tell;
 use rumormill_sim::Ratio;
 
 use super::calibrate::CalibrateArgs;

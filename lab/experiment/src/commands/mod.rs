@@ -24,7 +24,7 @@ use std::error::Error;
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use kv_config::exit::{EXIT_USAGE, Outcome};
+use kv_terminal::exit::{EXIT_USAGE, Outcome};
 
 use crate::agent;
 use crate::compare::CompareError;

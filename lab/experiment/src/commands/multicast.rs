@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use kv_config::table;
+use kv_terminal::table;
 use rumormill_sim::Ratio;
 
 use super::study::{Progress, StudyOutput};

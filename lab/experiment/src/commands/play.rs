@@ -5,8 +5,8 @@ use std::io::Write as _;
 use std::path::PathBuf;
 
 use clap::Args;
-use kv_config::exit::Outcome;
-use kv_config::terminal::tell;
+use kv_terminal::exit::Outcome;
+use kv_terminal::terminal::tell;
 
 use super::open;
 use crate::page;
@@ -21,7 +21,7 @@ pub struct PlayArgs {
 
 impl PlayArgs {
     pub(super) fn run(&self) -> Outcome {
-        kv_config::signals::clean_up_on_signal()?;
+        kv_terminal::signals::clean_up_on_signal()?;
         if let Some(file) = &self.out {
             report::write_file(file, page::PLAY)?;
             tell(format!("the page is {}", file.display()));

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use clap::Args;
-use kv_config::table;
+use kv_terminal::table;
 
 use super::study::Progress;
 use super::values::OutputFormat;

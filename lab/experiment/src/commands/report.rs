@@ -4,9 +4,9 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use kv_config::exit::Outcome;
-use kv_config::table;
-use kv_config::terminal::tell;
+use kv_terminal::exit::Outcome;
+use kv_terminal::table;
+use kv_terminal::terminal::tell;
 
 use super::open;
 use super::values::OutputFormat;
@@ -35,7 +35,7 @@ pub struct ReportArgs {
 
 impl ReportArgs {
     pub(super) fn run(&self) -> Outcome {
-        kv_config::signals::clean_up_on_signal()?;
+        kv_terminal::signals::clean_up_on_signal()?;
         let file = self.html.clone().unwrap_or_else(|| self.dir.join(PAGE_NAME));
         let page = Page { file, then: self.open.into() };
         // Experiments store their traces in `runs`.
@@ -74,7 +74,7 @@ pub(super) struct Page {
 impl Page {
     /// Returns whether the page goes to standard output, where the printed results would become part of it.
     fn takes_standard_output(&self) -> bool {
-        kv_config::output_file::is_standard_output(&self.file)
+        kv_terminal::output_file::is_standard_output(&self.file)
     }
 
     /// Prints the path of the written page, and opens the page if the user asked for that.

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use clap::Args;
 use kv_config::Format;
-use kv_config::exit::Outcome;
+use kv_terminal::exit::Outcome;
 
 use super::network::FileArgs;
 use crate::topology::{Graph, Plan, Ports, Source, SourceError, to_ini, to_toml};

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use kv_config::Mode;
-use kv_node_shared::Observer;
+use kv_thesis::Observer;
 
 use crate::trace::{TraceFileError, TraceFormat, record_to};
 

@@ -1,6 +1,6 @@
 //! The result of a comparison on one screen: the table, the verdict on the default, and one verdict for each effect.
 
-use kv_config::table::{HEIGHT, WIDTH};
+use kv_terminal::table::{HEIGHT, WIDTH};
 
 use super::text::{TRUSTED_RUNS_MIN, percent};
 use super::{Comparison, Difference, Effect, Failure, Gain, Verdict};

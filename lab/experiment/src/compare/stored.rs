@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use kv_config::text_file;
+use kv_terminal::text_file;
 use serde::Deserialize;
 
 use super::error::ReadError;

@@ -4,7 +4,7 @@
 use core::fmt;
 
 use kv_config::settings::preset_config;
-use kv_config::table::{Column, Sheet};
+use kv_terminal::table::{Column, Sheet};
 
 use super::plan::{PRESET, WARM_UP_BROADCASTS, copies_per_node};
 use super::result::{Comparison, Effect, Failure, Gain, Omission, RowFigures, Setup, Totals};

@@ -1,6 +1,6 @@
 //! Text output of the results.
 
-use kv_config::table::{Column, NONE, wrapped};
+use kv_terminal::table::{Column, NONE, wrapped};
 
 use super::{AlgorithmResult, ElectionResults};
 use crate::columns::{Field, sheet};

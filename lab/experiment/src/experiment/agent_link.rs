@@ -9,7 +9,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use kv_node_shared::wall;
+use kv_thesis::wall;
 use rumormill_mio::Clock;
 use thiserror::Error;
 

@@ -7,7 +7,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use indicatif::{ProgressBar, ProgressStyle};
-use kv_config::terminal::tell;
+use kv_terminal::terminal::tell;
 
 use super::cluster::ProcessHosts;
 use super::cluster_error::ClusterError;

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use kv_node_shared::wall;
+use kv_thesis::wall;
 
 use super::cluster::{Cluster, ProcessHosts};
 use super::cluster_error::ClusterError;

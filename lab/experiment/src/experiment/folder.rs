@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
 
-use kv_config::terminal::tell;
-use kv_config::text_file;
+use kv_terminal::terminal::tell;
+use kv_terminal::text_file;
 
 use super::cluster_error::FileError;
 use super::error::ExperimentError;

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{io, thread};
 
-use kv_config::signals::{self, Stop};
-use kv_config::terminal::tell;
+use kv_terminal::signals::{self, Stop};
+use kv_terminal::terminal::tell;
 
 /// Interval at which waiting loops check for an interrupt.
 pub(super) const SLICE: Duration = Duration::from_millis(50);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use kv_node_shared::wall;
+use kv_thesis::wall;
 use rumormill_mio::Clock;
 
 use super::cluster::{Cluster, ProcessHosts};

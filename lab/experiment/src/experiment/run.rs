@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use clap::ValueEnum;
 use kv_config::Overrides;
-use kv_config::text_file;
+use kv_terminal::text_file;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 

@@ -1,6 +1,6 @@
 //! Text output of the results.
 
-use kv_config::table::{Column, NONE, Sheet, wrapped};
+use kv_terminal::table::{Column, NONE, Sheet, wrapped};
 
 use super::{MulticastResults, OrderResult};
 use crate::columns::{Field, sheet};

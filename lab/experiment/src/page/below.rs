@@ -1,6 +1,6 @@
 //! Part of the page below the runs: the tables of the report.
 
-use kv_config::table::{Column, Sheet};
+use kv_terminal::table::{Column, Sheet};
 
 use crate::markup::{escaped, with_code};
 use crate::report::table::{notes, sheets};

@@ -19,7 +19,7 @@ mod write;
 use std::collections::{BTreeMap, BTreeSet};
 
 use kv_config::settings::preset_config;
-use kv_config::terminal::escape;
+use kv_terminal::terminal::escape;
 use serde::Serialize;
 
 use crate::markup::escaped;

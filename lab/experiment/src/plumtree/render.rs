@@ -1,6 +1,6 @@
 //! Text output of the results.
 
-use kv_config::table::{Column, Sheet, wrapped};
+use kv_terminal::table::{Column, Sheet, wrapped};
 
 use super::published::{NODES, PublishedComparison, RMR};
 use super::{CrashResults, Cycle, PlumtreeResults};

@@ -1,5 +1,9 @@
 //! Second table of the report: delivery of messages to the live nodes. Also lists messages that did not reach all.
 
+use kv_config::Mode;
+use kv_terminal::table::{Column, Sheet};
+use rumormill_sim::Ratio;
+
 use super::Results;
 use super::grid::{Section, cell, count, groups, sections};
 use crate::columns::{self, Field};
@@ -7,9 +11,6 @@ use crate::metrics::RunFigures;
 use crate::summary::GroupSummary;
 use crate::topology;
 use crate::world::WorldPlan;
-use kv_config::Mode;
-use kv_config::table::{Column, Sheet};
-use rumormill_sim::Ratio;
 
 const COLUMNS: [Field<GroupSummary>; 13] = [
     (Column::words("\nmode"), |group| group.mode.to_string()),

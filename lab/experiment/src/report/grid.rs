@@ -1,6 +1,6 @@
 //! Layout shared by the tables of a report: groups with headings, columns and cells.
 
-use kv_config::table::{Block, NONE, Sheet, wrapped};
+use kv_terminal::table::{Block, NONE, Sheet, wrapped};
 
 use super::Results;
 use super::short::{range, short};

@@ -25,9 +25,9 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use clap::{Args as _, Command, FromArgMatches as _};
-use kv_config::output_file::{self, Readers};
-use kv_config::text_file::{self, TextError};
 use kv_config::{Overrides, Preset};
+use kv_terminal::output_file::{self, Readers};
+use kv_terminal::text_file::{self, TextError};
 use serde::{Deserialize, Serialize};
 
 use crate::conditions::Conditions;
@@ -311,10 +311,11 @@ fn json_lines(values: &[impl Serialize]) -> String {
 pub(crate) mod tests {
     use std::fs;
 
+    use kv_config::Mode;
+    use kv_terminal::table::WIDTH_MAX;
+
     use super::*;
     use crate::metrics::{Delivery, Overlay, Runtime, rounded};
-    use kv_config::Mode;
-    use kv_config::table::WIDTH_MAX;
 
     impl Results {
         pub(crate) fn to_table(&self) -> String {

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use kv_config::table::{Column, NONE, Sheet};
-use kv_config::terminal::escape;
 use kv_config::{Mode, Preset};
+use kv_terminal::table::{Column, NONE, Sheet};
+use kv_terminal::terminal::escape;
 use serde::Serialize;
 
 use crate::metrics::{self, MetricsError, Overlay, Run, RunFigures, Runtime, Scene};

@@ -1,7 +1,7 @@
 //! Text output of the summary as tables.
 
-use kv_config::table::{Column, Sheet, wrapped};
-use kv_config::terminal::escape;
+use kv_terminal::table::{Column, Sheet, wrapped};
+use kv_terminal::terminal::escape;
 
 use super::grid::{self, Section, cell, groups, sections};
 use super::short::short;
@@ -165,9 +165,10 @@ fn incomplete_line(group: &GroupSummary, results: &Results) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use kv_config::Mode;
+
     use super::super::tests::results;
     use crate::metrics::RunFigures;
-    use kv_config::Mode;
 
     #[test]
     fn the_table_looks_like_this() {

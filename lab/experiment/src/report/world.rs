@@ -1,7 +1,7 @@
 //! Third table of the report: comparison with the physical limits of the network, and activity of nodes beside sending
 //! copies.
 
-use kv_config::table::{Column, Sheet};
+use kv_terminal::table::{Column, Sheet};
 
 use super::Results;
 use super::grid::{Section, cell, count, groups};
@@ -89,9 +89,10 @@ fn nearness(group: &GroupSummary) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use kv_config::Mode;
+
     use super::super::tests::results;
     use super::*;
-    use kv_config::Mode;
 
     /// The hypercube with simulated regions.
     fn in_a_world() -> Results {

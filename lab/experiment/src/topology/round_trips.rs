@@ -19,7 +19,7 @@
 use core::time::Duration;
 use std::path::PathBuf;
 
-use kv_config::terminal::escape;
+use kv_terminal::terminal::escape;
 
 /// Round trips between all pairs of some hosts. Node i of an experiment runs on host i, and further nodes begin again at
 /// the first host.

@@ -7,8 +7,8 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
-use kv_config::text_file;
 use kv_config::{Mode, Place};
+use kv_terminal::text_file;
 
 use super::{Event, RumorTag, TraceFormat, thesis_log};
 

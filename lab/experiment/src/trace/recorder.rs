@@ -8,8 +8,8 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use kv_config::Mode;
-use kv_node_shared::thesis;
-use kv_node_shared::{Arrival, Observer, Wall};
+use kv_thesis::message;
+use kv_thesis::{Arrival, Observer, Wall};
 use rumormill::{Cause, Channel, Datagram, Node, RumorId, ShortId, TreeControl};
 use thiserror::Error;
 
@@ -99,7 +99,7 @@ impl<W: Write> Recorder<W> {
     /// Records an event. `message` is the payload of its rumour if that may contain a thesis message.
     fn record(&mut self, event: &Event, message: Option<&[u8]>) {
         let Some(trace) = &mut self.trace else { return };
-        let thesis_id = message.and_then(thesis::id_of).map(|id| id.0);
+        let thesis_id = message.and_then(message::id_of).map(|id| id.0);
         let recorded = trace.record(event, thesis_id);
         if let Err(error) =
             recorded.and_then(|()| if self.is_buffered { Ok(()) } else { trace.flush() })

@@ -7,7 +7,7 @@ from .processes import BenchmarkError, run
 
 LIBRARIES = ["rumormill", "iroh", "gossipsub", "tcp"]
 SOURCES = Path(__file__).resolve().parents[1]
-TARGET = SOURCES.parents[1] / "target/networks"
+TARGET = SOURCES.parents[2] / "target/networks"
 
 
 def locate_driver(directory: Path, library: str) -> Path:

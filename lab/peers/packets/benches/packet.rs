@@ -3,9 +3,9 @@
 //! The node handles the packet and is drained; it knows 10, 100, 1 000 or 10 000 members. The bytes
 //! of the packet are the same at every size but for the names in it.
 //!
-//! `cargo bench --manifest-path lab/compare/Cargo.toml --bench packet` runs this.
+//! `cargo bench --manifest-path lab/peers/packets/Cargo.toml --bench packet` runs this.
 
-#[path = "../../../core/tests/util/crowd.rs"]
+#[path = "../../../../core/tests/util/crowd.rs"]
 mod crowd;
 
 use std::hint::black_box;

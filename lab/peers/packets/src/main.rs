@@ -21,7 +21,7 @@ mod our_side;
 mod sealing;
 mod table;
 
-#[path = "../../../core/tests/util/crowd.rs"]
+#[path = "../../../../core/tests/util/crowd.rs"]
 mod crowd;
 
 use std::path::Path;

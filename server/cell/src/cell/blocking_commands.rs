@@ -7,8 +7,8 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use kv_common::tickets::RequestNumbers;
 use rumormill::Instant;
-use rumormill_host::tickets::RequestNumbers;
 
 use super::request::{CallId, Caller};
 use crate::command::{Batch, BatchRequest, BlockedState, End, RequestId};

@@ -4,7 +4,7 @@
 //
 // 1. Add a variant to `Operation` in this file, and implement its effect in `operation.rs`.
 // 2. Write the HTTP handler in `server/cell/src/http/operator.rs`, and add its route to `routes.rs`.
-// 3. Write the client in `kv-demo/cell/src/operate.rs`, and the command in `kv-demo/src/cli/cell.rs`.
+// 3. Write the client in `kv-demo/src/cell/operate.rs`, and the command in `kv-demo/src/cli/cell.rs`.
 // 4. Describe the route in `docs/reference/cell-http.md`.
 // 5. Finish the command as `docs/hacking.md#add-a-client-command` describes.
 

@@ -7,8 +7,8 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use kv_common::uptime::NODE_UNMET_FOR;
 use rumormill::Instant;
-use rumormill_host::uptime::NODE_UNMET_FOR;
 
 use super::message::MessageBody;
 use super::reads::PendingRead;

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kv_common::tickets::{RequestNumbers, WINDOW};
 use rumormill::Instant;
-use rumormill_host::tickets::{RequestNumbers, WINDOW};
 
 use super::request::{CallId, Caller};
 use crate::command::{Batch, BatchRequest, Command, Entry, RequestId, Ticket};

@@ -29,8 +29,8 @@ mod watched;
 use core::time::Duration;
 
 use bytes::Bytes;
-pub(crate) use rumormill_host::tickets::RequestId;
-pub use rumormill_host::tickets::Ticket;
+pub(crate) use kv_common::tickets::RequestId;
+pub use kv_common::tickets::Ticket;
 use thiserror::Error;
 
 pub(crate) use self::batch::{

@@ -6,7 +6,7 @@ use core::fmt;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use rumormill_host::access::{Access, RedisCaller};
+use kv_common::access::{Access, RedisCaller};
 use rumormill_redis::data::{
     AccessTracker, COMMANDS, Context, Dataset, Memory, Write, restore_key, run,
 };

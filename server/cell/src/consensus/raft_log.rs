@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use rumormill_host::escape::escape;
+use kv_common::escape::escape;
 use slog::{Drain, KV as _, Key, Never, OwnedKVList, Record, Serializer};
 
 use super::ServerId;

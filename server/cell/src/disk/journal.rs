@@ -14,8 +14,8 @@ use std::fs::File;
 use std::io::{self, Seek as _, SeekFrom, Write as _};
 use std::path::Path;
 
+use kv_common::storage;
 use rumormill::codec::Reader;
-use rumormill_host::storage;
 
 use crate::form::{Form, List, UpTo, form};
 use crate::saved::{DiskWrite, MetadataKey};

@@ -19,9 +19,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use kv_common::storage::{self, DeletionWatch, StorageError};
+use kv_common::watermark::{Position, Watermark, find_loss, report_replaced};
 use redb::{Database, ReadableDatabase as _, ReadableTable as _, TableDefinition};
-use rumormill_host::storage::{self, DeletionWatch, StorageError};
-use rumormill_host::watermark::{Position, Watermark, find_loss, report_replaced};
 use rumormill_net::entropy;
 use thiserror::Error;
 

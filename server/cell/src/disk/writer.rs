@@ -17,10 +17,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
+use kv_common::storage::{self, DeletionWatch, StorageError};
+use kv_common::watermark::{Position, Watermark};
 use redb::{Database, ReadableDatabase as _, ReadableTable as _};
 use rumormill::Instant;
-use rumormill_host::storage::{self, DeletionWatch, StorageError};
-use rumormill_host::watermark::{Position, Watermark};
 use rumormill_net::{Clock, entropy};
 
 use super::journal::{self, Journal, Room};

@@ -1,8 +1,8 @@
 //! `/v1/status`, `/v1/agent` and `/v1/catalog`: servers, members and datacentres.
 
 use axum::response::Response;
-use rumormill_host::consul::{agent_member, agent_self, json};
-use rumormill_host::http_error::HttpError;
+use kv_common::consul::{agent_member, agent_self, json};
+use kv_common::http_error::HttpError;
 
 use super::request::ApiRequest;
 use crate::cell::Cell;

@@ -4,8 +4,8 @@ use core::time::Duration;
 
 use axum::http::StatusCode;
 use axum::response::Response;
-use rumormill_host::consul::json;
-use rumormill_host::http_error::HttpError;
+use kv_common::consul::json;
+use kv_common::http_error::HttpError;
 use serde::Serialize;
 
 use super::request::ApiRequest;

@@ -12,10 +12,10 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use axum::response::Response;
-use rumormill_host::blocking::{BlockingParams, WakeQueue, Watch, Watchers};
-use rumormill_host::consul::{Staleness, with_index};
-use rumormill_host::http_error::HttpError;
-use rumormill_host::query::QueryParams;
+use kv_common::blocking::{BlockingParams, WakeQueue, Watch, Watchers};
+use kv_common::consul::{Staleness, with_index};
+use kv_common::http_error::HttpError;
+use kv_common::query::QueryParams;
 use tokio::sync::{Mutex, Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep, timeout};
 

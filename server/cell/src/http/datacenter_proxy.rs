@@ -12,12 +12,12 @@ use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
 use http_body_util::Limited;
-use rumormill_host::blocking::{BlockingParams, WAIT_MAX};
-use rumormill_host::consul::no_path;
-use rumormill_host::forward::{RULES_REQUIRED, SendError, Upstream};
-use rumormill_host::guard::{FORWARDED_FOR, client_addr, forwarded_for};
-use rumormill_host::http_error::HttpError;
-use rumormill_host::query::QueryParams;
+use kv_common::blocking::{BlockingParams, WAIT_MAX};
+use kv_common::consul::no_path;
+use kv_common::forward::{RULES_REQUIRED, SendError, Upstream};
+use kv_common::guard::{FORWARDED_FOR, client_addr, forwarded_for};
+use kv_common::http_error::HttpError;
+use kv_common::query::QueryParams;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 

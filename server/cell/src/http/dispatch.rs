@@ -12,14 +12,14 @@ use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
+use kv_common::access::{Caller, Need};
+use kv_common::consul::no_path;
+use kv_common::guard::{client_addr, on_wrong_password};
+use kv_common::http_error::{HttpError, method_not_allowed};
+use kv_common::http_server::{accept_client, reject_client};
+use kv_common::precondition::refuse_conditional_write;
+use kv_common::query::QueryParams;
 use percent_encoding::percent_decode_str;
-use rumormill_host::access::{Caller, Need};
-use rumormill_host::consul::no_path;
-use rumormill_host::guard::{client_addr, on_wrong_password};
-use rumormill_host::http_error::{HttpError, method_not_allowed};
-use rumormill_host::http_server::{accept_client, reject_client};
-use rumormill_host::precondition::refuse_conditional_write;
-use rumormill_host::query::QueryParams;
 use tokio::time::sleep;
 
 use super::datacenter_proxy::{

@@ -7,14 +7,14 @@
 use core::net::SocketAddr;
 
 use axum::http::{HeaderMap, Method, StatusCode, header};
-use rumormill_host::access::{Access, Caller};
-use rumormill_host::forward::RULES_REQUIRED;
-use rumormill_host::guard::{
+use kv_common::access::{Access, Caller};
+use kv_common::forward::RULES_REQUIRED;
+use kv_common::guard::{
     CHECK_NEEDS_TOKEN, CONSUL_TOKEN, Password, TEAM_CHECK, fits_header, is_asked_by_address,
     is_cross_site, is_forwarded_from_afar, request_secret,
 };
-use rumormill_host::http_error::HttpError;
-use rumormill_host::refusal_code::RefusalCode;
+use kv_common::http_error::HttpError;
+use kv_common::refusal_code::RefusalCode;
 use thiserror::Error;
 
 /// Token that clients must send. Only its hash is kept.

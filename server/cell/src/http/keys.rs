@@ -3,10 +3,10 @@
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
-use rumormill_host::access::{Need, Scope};
-use rumormill_host::blocking::WAIT_MAX;
-use rumormill_host::http_error::HttpError;
-use rumormill_host::query::QueryParams;
+use kv_common::access::{Need, Scope};
+use kv_common::blocking::WAIT_MAX;
+use kv_common::http_error::HttpError;
+use kv_common::query::QueryParams;
 
 use super::kv_pair::{KvPair, key_text};
 use super::lock_queue::{LockStatus, LockWait, leave_queue, wait_for_lock};

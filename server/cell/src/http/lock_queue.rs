@@ -7,7 +7,7 @@
 use core::time::Duration;
 
 use bytes::Bytes;
-use rumormill_host::http_error::HttpError;
+use kv_common::http_error::HttpError;
 use tokio::time::Instant;
 
 use super::permissions::Permissions;

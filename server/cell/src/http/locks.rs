@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axum::response::Response;
 use bytes::Bytes;
-use rumormill_host::consul::json;
-use rumormill_host::http_error::HttpError;
+use kv_common::consul::json;
+use kv_common::http_error::HttpError;
 use serde::Serialize;
 
 use super::index_ages::{Age, IndexAges};

@@ -4,8 +4,8 @@ use core::fmt::Debug;
 use core::pin::Pin;
 
 use bytes::Bytes;
-use rumormill_host::http_error::HttpError;
-use rumormill_host::metrics::Metrics;
+use kv_common::http_error::HttpError;
+use kv_common::metrics::Metrics;
 
 /// The bodies of the routes about members, encoded as JSON.
 pub trait MemberSource: Debug + Send + Sync {

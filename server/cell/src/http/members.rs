@@ -4,12 +4,12 @@
 //! the bodies through [`MemberSource`]. A server without a source does not have these routes.
 
 use axum::response::Response;
-use rumormill_host::consul::json_text;
-use rumormill_host::http_error::HttpError;
-use rumormill_host::http_server::member_routes::{parse_events_query, parse_rtt_query};
-use rumormill_host::metrics::Metrics;
-use rumormill_host::query::QueryParams;
-use rumormill_host::tls::expiry;
+use kv_common::consul::json_text;
+use kv_common::http_error::HttpError;
+use kv_common::http_server::member_routes::{parse_events_query, parse_rtt_query};
+use kv_common::metrics::Metrics;
+use kv_common::query::QueryParams;
+use kv_common::tls::expiry;
 use tokio::time::timeout;
 
 use super::member_source::MemberSource;

@@ -3,10 +3,10 @@
 use core::sync::atomic::Ordering;
 
 use axum::response::{IntoResponse as _, Response};
-use rumormill_host::http_error::HttpError;
-use rumormill_host::metrics::Metrics;
-use rumormill_host::tls::expiry;
-use rumormill_host::{log_output, strangers};
+use kv_common::http_error::HttpError;
+use kv_common::metrics::Metrics;
+use kv_common::tls::expiry;
+use kv_common::{log_output, strangers};
 
 use super::redis_stats;
 use super::request::ApiRequest;

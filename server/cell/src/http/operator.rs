@@ -3,8 +3,8 @@
 use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::Bytes;
-use rumormill_host::consul::json;
-use rumormill_host::http_error::HttpError;
+use kv_common::consul::json;
+use kv_common::http_error::HttpError;
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::Semaphore;

@@ -5,9 +5,9 @@ use std::sync::LazyLock;
 use axum::http::Method;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse as _, Response};
-use rumormill_host::guard::ask_for_token;
-use rumormill_host::http_error::HttpError;
-use rumormill_host::page::{self, Page};
+use kv_common::guard::ask_for_token;
+use kv_common::http_error::HttpError;
+use kv_common::page::{self, Page};
 
 use super::guard::AccessDenied;
 use super::request::{ApiRequest, not_a_route};

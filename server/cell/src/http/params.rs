@@ -1,7 +1,7 @@
 //! Query parameters with a meaning that is specific to cells.
 
-use rumormill_host::http_error::HttpError;
-use rumormill_host::query::QueryParams;
+use kv_common::http_error::HttpError;
+use kv_common::query::QueryParams;
 
 use crate::cell::request::Freshness;
 use crate::command::{SessionId, Ticket};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rumormill_host::access::{Caller, Need, Rules, Scope};
-use rumormill_host::http_error::HttpError;
+use kv_common::access::{Caller, Need, Rules, Scope};
+use kv_common::http_error::HttpError;
 
 /// The client of a request, together with the name of the request's route.
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
-use rumormill_host::http_error::HttpError;
+use kv_common::http_error::HttpError;
 
 use super::request::ApiRequest;
 use crate::cell::Cell;

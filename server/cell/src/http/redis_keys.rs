@@ -4,9 +4,9 @@ use core::net::SocketAddr;
 
 use axum::response::Response;
 use bytes::Bytes;
-use rumormill_host::access::{Need, Scope};
-use rumormill_host::consul::json;
-use rumormill_host::http_error::HttpError;
+use kv_common::access::{Need, Scope};
+use kv_common::consul::json;
+use kv_common::http_error::HttpError;
 use rumormill_redis::data::{Context, run};
 use rumormill_redis::reply::Reply;
 

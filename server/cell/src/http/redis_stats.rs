@@ -3,9 +3,9 @@
 use core::sync::atomic::Ordering;
 
 use axum::response::Response;
-use rumormill_host::consul::json;
-use rumormill_host::http_error::HttpError;
-use rumormill_host::metrics::Metrics;
+use kv_common::consul::json;
+use kv_common::http_error::HttpError;
+use kv_common::metrics::Metrics;
 use serde::Serialize;
 
 use super::redis_data::read_dataset;

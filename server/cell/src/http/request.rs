@@ -8,11 +8,11 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
+use kv_common::access::Access;
+use kv_common::http_error::HttpError;
+use kv_common::query::QueryParams;
+use kv_common::refusal_code::RefusalCode;
 use percent_encoding::percent_decode_str;
-use rumormill_host::access::Access;
-use rumormill_host::http_error::HttpError;
-use rumormill_host::query::QueryParams;
-use rumormill_host::refusal_code::RefusalCode;
 use rumormill_tokio::Cluster;
 
 use super::blocking::BlockingQueries;

@@ -4,9 +4,9 @@ use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_O
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use rumormill_host::consul::json_text;
-use rumormill_host::http_error::HttpError;
-use rumormill_host::refusal_code::RefusalCode;
+use kv_common::consul::json_text;
+use kv_common::http_error::HttpError;
+use kv_common::refusal_code::RefusalCode;
 
 use crate::cell::request::RequestError;
 use crate::command::{Refusal, Token};

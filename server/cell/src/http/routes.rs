@@ -7,9 +7,9 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::Response;
 use bytes::Bytes;
-use rumormill_host::access::{Need, Scope};
-use rumormill_host::http_error::HttpError;
-use rumormill_host::refusal_code::RefusalCode;
+use kv_common::access::{Need, Scope};
+use kv_common::http_error::HttpError;
+use kv_common::refusal_code::RefusalCode;
 
 use super::permissions::Permissions;
 use super::request::{ApiRequest, not_a_route};

@@ -21,8 +21,8 @@
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use rumormill_host::access::{Need, Rules, Scope};
-use rumormill_host::http_error::HttpError;
+use kv_common::access::{Need, Rules, Scope};
+use kv_common::http_error::HttpError;
 use sha2::{Digest as _, Sha256};
 
 use super::permissions::Permissions;

@@ -19,9 +19,9 @@ use axum::http::header::CONTENT_LENGTH;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
-use rumormill_host::blocking::WakeQueue;
-use rumormill_host::consul::json_text;
-use rumormill_host::http_error::HttpError;
+use kv_common::blocking::WakeQueue;
+use kv_common::consul::json_text;
+use kv_common::http_error::HttpError;
 use tokio::sync::oneshot;
 use tokio::task::yield_now;
 

@@ -8,7 +8,7 @@ use std::io::{self, BufWriter, Write};
 use axum::body::Body;
 use bytes::Bytes;
 use hyper::body::Frame;
-use rumormill_host::access::Caller;
+use kv_common::access::Caller;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 

@@ -10,8 +10,8 @@ use axum::Router;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::middleware::{Next, from_fn};
-use rumormill_host::http_error::HttpError;
-use rumormill_host::tickets::{DatedTicket, LogPosition};
+use kv_common::http_error::HttpError;
+use kv_common::tickets::{DatedTicket, LogPosition};
 
 use super::request::ApiRequest;
 use crate::command::{Command, Ticket};

@@ -8,7 +8,7 @@
 //! *tombstone horizon* is the index up to which that has happened. A topic's modify index may therefore be unknown.
 
 use bytes::Bytes;
-use rumormill_host::consul::Staleness;
+use kv_common::consul::Staleness;
 
 use crate::cell::Cell;
 use crate::cell::request::{AwaitedChange, Freshness, Topic};

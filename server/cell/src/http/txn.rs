@@ -8,9 +8,9 @@ use axum::response::Response;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use rumormill_host::access::{Need, Scope};
-use rumormill_host::consul::json;
-use rumormill_host::http_error::HttpError;
+use kv_common::access::{Need, Scope};
+use kv_common::consul::json;
+use kv_common::http_error::HttpError;
 use serde::de::{Error as _, IgnoredAny};
 use serde::{Deserialize, Deserializer, Serialize};
 

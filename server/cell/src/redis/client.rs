@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use rumormill_host::guard::on_wrong_password;
+use kv_common::guard::on_wrong_password;
 use rumormill_redis::commands::{Command, CommandKind};
 use rumormill_redis::data::{Context, DATABASES, Dataset, parse_wait};
 use rumormill_redis::reply::{self, OK, Reply};

@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use bytes::Bytes;
-use rumormill_host::access::RedisCaller;
+use kv_common::access::RedisCaller;
 use rumormill_redis::commands::{
     Command, CommandHandler, CommandKind, CommandSpec, Commands, EXPLAINED, Groups,
 };

@@ -7,8 +7,8 @@
 
 use std::io;
 
-use rumormill_host::access::RedisCaller;
-use rumormill_host::client_memory::EVICTION_ERROR;
+use kv_common::access::RedisCaller;
+use kv_common::client_memory::EVICTION_ERROR;
 use rumormill_redis::session::Session;
 use tokio::io::{
     AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf, split,

@@ -4,7 +4,7 @@
 use std::fmt::Write as _;
 
 use bytes::Bytes;
-use rumormill_host::socket::KEEPALIVE_AFTER;
+use kv_common::socket::KEEPALIVE_AFTER;
 use rumormill_redis::data::{Context, DATABASES, Dataset, Memory, run};
 use rumormill_redis::pages::{self, ServerReport};
 use rumormill_redis::reply::{Fault, Reply};

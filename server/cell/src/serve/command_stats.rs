@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::Bytes;
-use rumormill_host::access::Access;
+use kv_common::access::Access;
 use rumormill_net::wall_clock;
 use rumormill_redis::clients::{ClientMetric, Clients};
 use rumormill_redis::data::{AccessTracker, Memory};

@@ -5,9 +5,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use rumormill_host::file_limit::Share;
-use rumormill_host::socket;
-use rumormill_host::strangers::{PortLimits, Seat, Strangers};
+use kv_common::file_limit::Share;
+use kv_common::socket;
+use kv_common::strangers::{PortLimits, Seat, Strangers};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::task::yield_now;
@@ -65,7 +65,7 @@ pub(super) struct AcceptedConnection {
     pub(super) admission: Admission,
 }
 
-/// The place of a connection among the [strangers](rumormill_host::strangers).
+/// The place of a connection among the [strangers](kv_common::strangers).
 #[derive(Debug)]
 pub(super) struct Admission {
     _seat: Seat,

@@ -3,7 +3,7 @@
 use core::sync::atomic::{AtomicU64, Ordering};
 use core::time::Duration;
 
-use rumormill_host::metrics::Histogram;
+use kv_common::metrics::Histogram;
 
 /// Timings of the disk and of writes, shared by the threads that record and read them.
 #[derive(Debug, Default)]

@@ -4,7 +4,7 @@
 
 use core::time::Duration;
 
-use rumormill_host::script_timer::limit_time;
+use kv_common::script_timer::limit_time;
 use rumormill_redis::data::run;
 use rumormill_redis::scripts::Scripts;
 

@@ -10,7 +10,7 @@ use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use rumormill_host::storage::replace_private_file;
+use kv_common::storage::replace_private_file;
 use tokio::task::{JoinHandle, spawn_blocking};
 
 /// Name of the file in the data directory.

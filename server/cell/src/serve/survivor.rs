@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
 
+use kv_common::storage;
 use rumormill::codec::{Malformed, Reader, Write as _};
-use rumormill_host::storage;
 use rumormill_net::entropy;
 use thiserror::Error;
 

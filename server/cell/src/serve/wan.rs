@@ -6,8 +6,8 @@
 use core::time::Duration;
 use std::net::SocketAddr;
 
+use kv_common::cell_tags::{IDLE, ROTATES_KEYS, WAN_PORT};
 use rumormill::{Member, MemberState, NodeName};
-use rumormill_host::cell_tags::{IDLE, ROTATES_KEYS, WAN_PORT};
 pub use rumormill_lock::{Datacenter, NoDatacenter};
 use rumormill_tokio::{Cluster, NodeOptions};
 use tokio::net::TcpListener;

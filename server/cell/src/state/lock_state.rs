@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use core::time::Duration;
 
-use rumormill_shared_map::{SharedMap, Versioned};
+use kv_cow_map::{SharedMap, Versioned};
 
 use crate::command::{HOLDERS_MAX, LockMode, SessionId, Token};
 

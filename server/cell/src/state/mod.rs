@@ -33,7 +33,7 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rumormill_shared_map::SharedMap;
+use kv_cow_map::SharedMap;
 
 use self::change::EntryUpdate;
 pub(crate) use self::data::{RedisData, read_writes};

@@ -1,6 +1,6 @@
 //! A bounded record of recent events, such as the deletion of a key, with the log index at which each happened.
 
-use rumormill_shared_map::SharedMap;
+use kv_cow_map::SharedMap;
 
 /// Maps each item to the log index of its latest event. Beyond `MAX` items, the oldest item is evicted.
 #[derive(Clone, Debug, PartialEq)]

@@ -3,7 +3,7 @@
 use core::cmp::Ordering;
 
 use bytes::Bytes;
-use rumormill_shared_map::Versioned;
+use kv_cow_map::Versioned;
 
 use super::State;
 use super::lock_state::LockState;

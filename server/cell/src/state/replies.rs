@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use rumormill_shared_map::SharedMap;
+use kv_cow_map::SharedMap;
 
 use super::State;
 use super::change::BYTES_MAX;

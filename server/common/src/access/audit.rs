@@ -19,7 +19,7 @@ use std::time::UNIX_EPOCH;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use rumormill_basics::owner::name_owner;
+use kv_basics::owner::name_owner;
 use rumormill_net::wall_clock;
 use tokio::time::Instant;
 
@@ -263,7 +263,7 @@ impl Drop for AuditLog {
 }
 
 fn is_stdout(path: &Path) -> bool {
-    path == Path::new(STDOUT) || rumormill_basics::descriptor::is_standard_output(path)
+    path == Path::new(STDOUT) || kv_basics::descriptor::is_standard_output(path)
 }
 
 fn open_output(path: &Path) -> io::Result<Output> {

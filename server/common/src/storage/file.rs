@@ -14,8 +14,8 @@ use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::Path;
 
-pub use rumormill_basics::directory::sync_parent;
-use rumormill_basics::owner::name_owner;
+pub use kv_basics::directory::sync_parent;
+use kv_basics::owner::name_owner;
 use thiserror::Error;
 
 /// Size in bytes of the blocks that a disk loses as a whole.
@@ -165,7 +165,7 @@ pub fn create_directory(path: &Path) -> io::Result<()> {
 /// complete.
 ///
 /// The file must lie in a data directory that this process has locked. The temporary file has a fixed name, so two writers
-/// would damage each other's work. Commands use `kv_config::output_file` instead.
+/// would damage each other's work. Commands use `kv_terminal::output_file` instead.
 ///
 /// # Errors
 ///

@@ -5,14 +5,14 @@ use std::fs::{self, File, Permissions};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
+use kv_terminal::output_file::{self, Readers};
+use kv_terminal::text_file::{self, TextError};
 use rumormill::Keyring;
 use thiserror::Error;
 use zeroize::Zeroizing;
 
 use super::{Form, KeyTextError, parse, to_text};
-use crate::output_file::{self, Readers};
 use crate::secret::{is_missing, no_such_file};
-use crate::text_file::{self, TextError};
 
 /// Maximum size of a key file, in bytes: all keys and plenty of comments.
 const FILE_LEN_MAX: u64 = 64 << 10;

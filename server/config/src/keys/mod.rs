@@ -5,7 +5,6 @@
 //! bytes. Keys are compared by their fingerprints, which do not reveal the key.
 
 mod file;
-mod manager;
 mod proof;
 mod store;
 
@@ -20,8 +19,6 @@ use thiserror::Error;
 use zeroize::Zeroizing;
 
 pub use file::{KeyFile, KeyFileError};
-// For nodes and the servers of cells, not for other programs.
-pub use manager::{KeyHolder, KeyManager, KeyStatus, RotationError, parse_install};
 pub use store::KeyStore;
 
 /// Length of a generated key in bytes, for AES-256.

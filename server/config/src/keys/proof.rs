@@ -26,7 +26,8 @@ impl KeyChange {
     }
 
     /// Returns whether `proof` has an HMAC of this change under one of the keys in `ring`.
-    pub(super) fn is_proven(&self, is_forced: bool, proof: &str, ring: &Keyring) -> bool {
+    #[must_use]
+    pub fn is_proven(&self, is_forced: bool, proof: &str, ring: &Keyring) -> bool {
         let macs: Vec<_> = ring.keys().map(|key| self.mac(is_forced, key)).collect();
         let mut tags = proof.split(',').filter_map(|tag| BASE64.decode(tag.trim()).ok());
         tags.any(|tag| macs.iter().any(|mac| mac.clone().verify_slice(&tag).is_ok()))

@@ -77,7 +77,8 @@ impl KeyStore {
     }
 
     /// Returns the absolute paths of the files that may have the member's current keys.
-    pub(super) fn paths(&self) -> Vec<String> {
+    #[must_use]
+    pub fn paths(&self) -> Vec<String> {
         let paths = [Some(self.key_file.path()), self.saved_path.as_deref()].into_iter().flatten();
         paths
             .filter_map(|path| std::path::absolute(path).ok()?.into_os_string().into_string().ok())

@@ -5,10 +5,11 @@ use core::ops::Range;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use kv_terminal::text_file::TextError;
+
 use super::address::{ADDR_FORM, AddrFix};
 use super::seed::SEED_FORM;
 use super::{UnknownMode, UnknownPreset};
-use crate::text_file::TextError;
 
 /// Error of a configuration file, to be fixed by the file's author. Reported before anything is started.
 #[derive(Debug, thiserror::Error)]

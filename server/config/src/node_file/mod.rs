@@ -64,9 +64,9 @@ use std::path::Path;
 
 use clap::ValueEnum;
 use clap::builder::NonEmptyStringValueParser;
+use kv_terminal::text_file::{self, TextError};
 
 use crate::tag::Tag;
-use crate::text_file::{self, TextError};
 use crate::wire::WireOptions;
 
 pub use address::{

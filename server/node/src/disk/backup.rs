@@ -8,8 +8,8 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use kv_common::storage::{self, StorageError};
 use redb::{Database, ReadTransaction, ReadableTable as _};
-use rumormill_host::storage::{self, StorageError};
 use tokio::sync::oneshot;
 
 use super::writer::to_io_error;

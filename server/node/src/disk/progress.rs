@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use rumormill_host::storage::WorkerThread;
+use kv_common::storage::WorkerThread;
 
 /// Interval at which the watchdog looks for activity.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

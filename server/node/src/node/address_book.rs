@@ -20,8 +20,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_config::member_role::{CELL, is_node};
 use kv_config::names;
+use kv_status::member_role::{CELL, is_node};
 use rumormill::codec::{Malformed, Reader, Write as _};
 use rumormill::{Instant, Member, MemberState, Node, NodeName};
 

@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 use std::sync::mpsc::SyncSender;
 
-use kv_config::answers::HostFault;
-use kv_node_shared::{Observer, wall};
+use kv_common::address_hints::GuessSettings;
+use kv_status::answers::HostFault;
+use kv_thesis::{Observer, wall};
 use mio::Token;
 use rumormill::{Datagram, Event, EventKind, Instant};
-use rumormill_host::address_hints::GuessSettings;
 use rumormill_mio::{App, Ctl, Handle, NodeKey};
 use rumormill_net::{LookupJob, receives, source_towards, spawn_lookup};
 

@@ -7,8 +7,8 @@ use std::net::Ipv4Addr;
 use kv_config::Overrides;
 use kv_config::keys::Fingerprint;
 use kv_config::tag::Tag;
-use kv_config::terminal::{escape, escape_json};
 use kv_config::wire::WireOptions;
+use kv_terminal::terminal::{escape, escape_json};
 use rumormill::{BootEpoch, Identity, Incarnation, Instant, NodeName, Params};
 use serde::Serialize;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_catalog::Record;
-use kv_config::answers::{Change, JoinOutcome, KnownLeader, LeaderQuery};
+use kv_status::answers::{Change, JoinOutcome, KnownLeader, LeaderQuery};
 use rumormill::{AskId, Keyring};
 use tokio::sync::oneshot;
 

@@ -11,11 +11,11 @@ use bytes::Bytes;
 use kv_catalog::record::{EXTERNAL_PREFIX, NODE_CHECKS_ID};
 use kv_catalog::replication::{IndexExchange, OutgoingMessage, ServiceLists};
 use kv_catalog::{Catalog, CatalogBuilder, Host, Record, Service};
-use kv_config::member_role::is_node;
+use kv_common::throttle::Throttle;
 use kv_config::names;
 use kv_config::tag::tags_of;
+use kv_status::member_role::is_node;
 use rumormill::{Channel, Delivery, Event, EventKind, Instant, Member, Node, NodeName, SendError};
-use rumormill_host::throttle::Throttle;
 use tokio::sync::watch;
 
 use self::cells::CellChoice;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use kv_config::member_role::RECOVERING;
 use kv_config::names;
 use kv_config::tag::Tag;
+use kv_status::member_role::RECOVERING;
 use rumormill::{Event as NodeEvent, Instant, Member, MemberState, Node};
 use rumormill_group::MachineDriver;
 use rumormill_group::election::{Algorithm, Election, Event, Leadership, Terms};
@@ -106,7 +106,7 @@ impl Elector {
                 Some(Event::Changed(leadership)) => {
                     self.changes += 1;
                     let leader = leadership.map(|known| names::text(&known.leader.name));
-                    match leader.as_deref().map(kv_config::terminal::escape) {
+                    match leader.as_deref().map(kv_terminal::terminal::escape) {
                         Some(leader) => tracing::info!(%leader, "new leader"),
                         None => tracing::info!("no leader"),
                     }

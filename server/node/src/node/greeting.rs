@@ -3,14 +3,14 @@
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
 
+use kv_common::log_output::LogOutput;
 use kv_config::exposure::Insecure;
 use kv_config::greeting::{self, quoted};
-use kv_config::program::rename;
 use kv_config::server_options::LogFormat;
 use kv_config::settings::{Settings, core_mode, default_mode};
-use kv_config::terminal::escape;
 use kv_config::{Overrides, Preset};
-use rumormill_host::log_output::LogOutput;
+use kv_terminal::program::rename;
+use kv_terminal::terminal::escape;
 
 use super::setup::NodeSetup;
 

@@ -6,9 +6,9 @@
 
 use std::collections::BTreeSet;
 
-use kv_config::diagnosis::{ALONE_AFTER_LOSING, enumerate};
-use kv_config::member_role::is_node;
 use kv_config::names;
+use kv_status::diagnosis::{ALONE_AFTER_LOSING, enumerate};
+use kv_status::member_role::is_node;
 use rumormill::{MemberState, Node, NodeName};
 
 /// Maximum number of lost nodes that are remembered.

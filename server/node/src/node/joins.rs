@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use kv_config::answers::JoinOutcome;
+use kv_status::answers::JoinOutcome;
 use rumormill::Instant;
 use tokio::sync::oneshot;
 

@@ -1,8 +1,8 @@
 //! Answers to leader queries, with the basis of each answer: a quorum, or only the local member list.
 
-use kv_config::answers::{BasisView, KnownLeader, LeaderQuery, LeaderView};
-use kv_config::member_role::is_node;
 use kv_config::names;
+use kv_status::answers::{BasisView, KnownLeader, LeaderQuery, LeaderView};
+use kv_status::member_role::is_node;
 use rumormill::{Instant, Member, MemberState, Node, NodeName};
 use rumormill_group::election::{Algorithm, Basis, weight};
 use thiserror::Error;

@@ -1,9 +1,9 @@
 //! A node's metrics in Prometheus' text format.
 
 use kv_catalog::{Catalog, Health, Instance};
+use kv_common::metrics::Metrics;
 use kv_config::names;
 use rumormill::Node;
-use rumormill_host::metrics::Metrics;
 
 use super::address_book::AddressBook;
 use super::store_service::StoreService;

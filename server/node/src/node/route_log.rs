@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use kv_config::diagnosis::RouteEvidence;
-use kv_config::membership::problems::Problem;
 use kv_config::names;
-use kv_config::terminal::escape;
+use kv_status::diagnosis::RouteEvidence;
+use kv_status::membership::problems::Problem;
+use kv_terminal::terminal::escape;
 use rumormill::{Instant, Node};
 
 /// Minimum time between two checks. It also limits how fast a flapping member can fill the log.

@@ -1,8 +1,8 @@
 //! The answer to `/status`: the node, members, keys and latest writes.
 
-use kv_config::answers::{KeyView, StatusView, StoreView, WriteView};
-use kv_config::membership::{ChangeLog, MEMBERS_SHOWN, gossip_status};
 use kv_config::names;
+use kv_status::answers::{KeyView, StatusView, StoreView, WriteView};
+use kv_status::membership::{ChangeLog, MEMBERS_SHOWN, gossip_status};
 use kv_store::{Element, Store};
 use rumormill::{Instant, Node, NodeName};
 

@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind;
 
-use kv_config::answers::HostFault;
+use kv_status::answers::HostFault;
 use thiserror::Error;
 
 use crate::disk::{DELETED, STORE_DELETED};

@@ -2,9 +2,9 @@
 //! node accepts both in every mode, and sends them in the thesis' modes.
 
 use bytes::Bytes;
-use kv_node_shared::thesis::{self, Snowflake};
 use kv_store::plain::{StateReader, Version, encode_state};
 use kv_store::{Now, Store};
+use kv_thesis::message::{self, Snowflake};
 use rumormill::{BroadcastError, Channel, Instant, Node, RumorId};
 
 use super::write::WriteRejection;
@@ -24,7 +24,7 @@ pub(super) struct ThesisSync {
 
 impl ThesisSync {
     pub(super) fn new(name: &[u8]) -> Self {
-        let ids = Snowflake::new(thesis::machine_of(name));
+        let ids = Snowflake::new(message::machine_of(name));
         Self { ids, encoded_digest: 0, refresh_at: Instant::ZERO }
     }
 
@@ -75,9 +75,9 @@ impl ThesisSync {
 /// Applies a message in the thesis' format. Other memberlist programs use the same channel, so a message in another
 /// format is ignored and is no error.
 pub(super) fn apply_message(store: &mut Store, now: Now, message: &[u8]) -> Result<(), String> {
-    let writes = match thesis::read(message, now.wall_ms) {
+    let writes = match message::read(message, now.wall_ms) {
         Ok(writes) => writes,
-        Err(_) if !thesis::resembles_message(message) => return Ok(()),
+        Err(_) if !message::resembles_message(message) => return Ok(()),
         Err(error) => return Err(error.to_string()),
     };
     for (key, entry) in writes {

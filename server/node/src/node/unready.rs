@@ -3,10 +3,10 @@
 use std::fmt;
 use std::time::Duration;
 
-use kv_config::answers::HostFault;
-use kv_config::diagnosis::{WAITS_FOR, enumerate};
 use kv_config::greeting::NO_SEED_REACHED;
 use kv_config::names;
+use kv_status::answers::HostFault;
+use kv_status::diagnosis::{WAITS_FOR, enumerate};
 use rumormill::{Instant, NodeName};
 
 use super::store_fault::StoreFault;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use kv_config::member_role::CELL;
+use kv_common::uptime::{self, CHANNEL, NODE_UNMET_FOR};
+use kv_status::member_role::CELL;
 use rumormill::{Delivery, Instant, Node};
-use rumormill_host::uptime::{self, CHANNEL, NODE_UNMET_FOR};
 
 use super::host::Host;
 

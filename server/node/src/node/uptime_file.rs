@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::{Duration, SystemTime};
 
-use rumormill_host::storage::name_owner;
+use kv_common::storage::name_owner;
 use rumormill_mio::wall_clock;
 
 use super::uptime::REPORT_INTERVAL;

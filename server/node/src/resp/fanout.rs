@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use kv_config::member_role::is_node;
+use kv_status::member_role::is_node;
 use rumormill::{BootEpoch, Node, NodeName};
 use rumormill_redis::topics::{Counts, Topic, TopicKind};
 

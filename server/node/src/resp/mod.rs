@@ -30,12 +30,12 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use kv_common::access::Access;
+use kv_common::socket;
+use kv_common::tls::ServerConfig;
+pub(crate) use kv_common::tls::TlsError;
+pub use kv_common::tls::TlsFiles;
 use kv_config::secret::{Password, Secret, SecretError};
-use rumormill_host::access::Access;
-use rumormill_host::socket;
-use rumormill_host::tls::ServerConfig;
-pub(crate) use rumormill_host::tls::TlsError;
-pub use rumormill_host::tls::TlsFiles;
 pub use rumormill_redis::data::{Memory, Policy};
 use thiserror::Error;
 

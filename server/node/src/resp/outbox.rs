@@ -14,13 +14,13 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_config::member_role::is_node;
+use kv_common::throttle::Throttle;
 use kv_config::names;
-use kv_config::terminal::escape;
+use kv_status::member_role::is_node;
+use kv_terminal::terminal::escape;
 use rumormill::{
     BroadcastError, BroadcastRoute, Delivery, Instant, MessageFailure, Node, NodeName, SendError,
 };
-use rumormill_host::throttle::Throttle;
 
 use super::fanout;
 use crate::channels::PUBLISHED;

@@ -4,8 +4,8 @@ use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::net::Shutdown;
 use std::sync::Arc;
 
+use kv_common::tls::{ServerConfig, ServerConnection, TLS_REQUIRED, is_tls_handshake};
 use mio::net::TcpStream;
-use rumormill_host::tls::{ServerConfig, ServerConnection, TLS_REQUIRED, is_tls_handshake};
 use rumormill_redis::reply::{Fault, Protocol, Reply};
 
 #[derive(Debug)]

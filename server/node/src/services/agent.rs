@@ -16,7 +16,7 @@ use tokio::runtime;
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 
-use rumormill_host::access::{Access, Denied};
+use kv_common::access::{Access, Denied};
 
 use self::permission::{authorize_probe, may_probe};
 use super::InitialServices;

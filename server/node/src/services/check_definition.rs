@@ -6,10 +6,10 @@ use std::time::Duration;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use kv_catalog::service::OUTPUT_LEN_MAX;
 use kv_catalog::{Check, Health};
-use kv_config::answers::OPERATOR;
+use kv_common::duration;
+use kv_common::guard::TEAM_CHECK;
 use kv_config::names;
-use rumormill_host::duration;
-use rumormill_host::guard::TEAM_CHECK;
+use kv_status::answers::OPERATOR;
 use serde::Serialize;
 
 use super::fields::{DefinitionError, ObjectFields, exact_text, items_of, texts};

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use kv_catalog::Health;
-use rumormill_host::duration;
+use kv_common::duration;
 use thiserror::Error;
 
 use super::document::{Item, ItemData, at_line};

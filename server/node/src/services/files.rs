@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
 use kv_catalog::record::NODE_CHECKS_ID;
-use kv_config::text_file;
+use kv_terminal::text_file;
 
 use super::announce::check_definition_limits;
 use super::definition::Definition;

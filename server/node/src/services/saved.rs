@@ -12,10 +12,10 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
+use kv_basics::fnv::Fnv1a;
 use kv_catalog::{ExternalNode, Health};
-use kv_config::answers::DISK_TIMEOUT;
-use kv_config::fnv::Fnv1a;
-use rumormill_host::storage::{self, WorkerThread, name_owner};
+use kv_common::storage::{self, WorkerThread, name_owner};
+use kv_status::answers::DISK_TIMEOUT;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::oneshot;

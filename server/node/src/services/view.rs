@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use kv_catalog::{Catalog, Health, Instance, Instances};
-use kv_config::answers::{NameView, ServiceView};
-use kv_config::diagnosis::FailingCheck;
+use kv_status::answers::{NameView, ServiceView};
+use kv_status::diagnosis::FailingCheck;
 
 /// Maximum number of names in an overview.
 const NAMES_SHOWN: usize = 32;

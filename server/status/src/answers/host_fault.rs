@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use rumormill_basics::file_limit;
+use kv_basics::file_limit;
 
 /// Time after which a request that waits for a disk gets an error. A healthy disk is slower only for moments.
 pub const DISK_TIMEOUT: Duration = Duration::from_secs(10);

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use kv_config::tag::Tags;
 use serde::{Deserialize, Serialize};
 
 use super::LeaderView;
-use crate::tag::Tags;
 
 /// Response body of `/members`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
+use kv_basics::cell_tags::{MAX_LEVEL, SILENT};
 use rumormill::wire::{META_LEN_MAX, tags};
-use rumormill_basics::cell_tags::{MAX_LEVEL, SILENT};
 
 use super::evidence::Evidence;
 use super::servers::{CellReport, CellServer};

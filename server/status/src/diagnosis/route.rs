@@ -3,12 +3,12 @@
 //! One member's flag can move the whole cluster from relays to trees, which promise less. Nothing fails at that moment,
 //! so the operator must be told. A node logs the same sentences that `doctor` prints.
 
+use kv_config::names;
 use rumormill::{BroadcastRoute, Node};
 
 use super::enumerate;
 use super::labels::parse_labels;
 use crate::membership::problems::Problem;
-use crate::names;
 
 /// A member's knowledge about the route of its broadcasts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

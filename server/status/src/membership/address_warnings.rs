@@ -5,8 +5,8 @@ use std::time::Duration;
 use rumormill::{EventKind, Instant, Node, Reach};
 use rumormill_net::is_local_ip;
 
-use crate::names;
-use crate::terminal::escape;
+use kv_config::names;
+use kv_terminal::terminal::escape;
 
 /// Minimum time between two warnings. The signs repeat for as long as the address is wrong.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);

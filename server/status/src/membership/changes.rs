@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 
+use kv_config::names::text;
+use kv_config::tag::{Tags, tags_of};
 use rumormill::wire::tags::Advert;
 use rumormill::{EventKind, Member, NodeName, Reach};
 
 use crate::answers::{Change, ChangeKind};
-use crate::names::text;
 use crate::port_diagnosis::why_not_joined;
-use crate::tag::{Tags, tags_of};
 
 /// Maximum number of changes kept; older changes are dropped.
 pub const CHANGES_MAX: usize = 1_024;

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use kv_config::names;
 use rumormill::{Member, Node};
 use thiserror::Error;
 
 use crate::answers::RttView;
-use crate::names;
 
 /// Failure to estimate a round-trip time. Each message is one line that names the fix.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

@@ -1,12 +1,13 @@
 //! The part of the answer to `/status` that comes from gossip.
 
+use kv_config::names;
 use rumormill::{Instant, Node};
 use serde::Serialize;
 
 use super::problems::{Problem, Problems};
 use super::{ChangeLog, members_view, now_ms};
 use crate::answers::{Exclusions, MemberView, MembersView, StatusView};
-use crate::{member_role, names};
+use crate::member_role;
 
 /// Maximum number of members in each list.
 pub const MEMBERS_SHOWN: usize = 250;

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use kv_config::names;
+use kv_config::tag::tags_of;
 use rumormill::{Instant, Member, Node};
 
 use super::changes::ChangeLog;
 use super::now_ms;
 use crate::answers::{ExclusionView, Exclusions, MemberView, MembersView};
-use crate::names;
-use crate::tag::tags_of;
 
 /// Time for which a dead or departed member is shown. The node may keep the tombstone for longer, so that stale gossip
 /// does not resurrect the member.

@@ -1,6 +1,6 @@
 //! Text output of a study.
 
-use kv_config::table::{Column, wrapped};
+use kv_terminal::table::{Column, wrapped};
 
 use super::{Findings, Partner, PolicyResult, Printed, Verdict};
 use crate::columns::{Field, sheet};

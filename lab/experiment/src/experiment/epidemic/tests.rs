@@ -1,4 +1,4 @@
-use kv_config::table::WIDTH_MAX;
+use kv_terminal::table::WIDTH_MAX;
 
 use super::*;
 

@@ -1,7 +1,7 @@
 //! The layout that the pages of a comparison and of the suite share: one file without scripts, in the style of the
 //! [interactive page](PLAY).
 
-use kv_config::table::{Alignment, Sheet};
+use kv_terminal::table::{Alignment, Sheet};
 
 use super::PLAY;
 use crate::markup::escaped;

@@ -11,7 +11,7 @@ mod terminal;
 mod verdicts;
 
 use kv_config::Mode;
-use kv_config::table::{Column, NONE, Sheet};
+use kv_terminal::table::{Column, NONE, Sheet};
 
 use super::checks::findings;
 use super::sentences::{recipients, timing};

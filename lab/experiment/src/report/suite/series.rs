@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kv_config::Mode;
-use kv_config::table::Column;
+use kv_terminal::table::Column;
 
 use super::super::Results;
 use super::super::grid::sections;

@@ -2,8 +2,8 @@
 //! intervals and the smaller networks.
 
 use indexmap::IndexSet;
-use kv_config::table::{Column, NONE, Sheet};
-use kv_config::terminal::escape;
+use kv_terminal::table::{Column, NONE, Sheet};
+use kv_terminal::terminal::escape;
 
 use super::series::{Figure, ModeRuns, Series};
 use super::verdicts::{Statement, shortcuts};

@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use kv_config::terminal::escape;
+use kv_terminal::terminal::escape;
 
 use super::fit::{self, Fit, Parts};
 use super::groups::Groups;

@@ -1,6 +1,6 @@
 //! The attributes of a link in DOT, GML, GraphML or a dictionary of Python, and the delay that they give.
 
-use kv_config::terminal::escape;
+use kv_terminal::terminal::escape;
 
 use super::attribute::{Attribute, Candidate, Evidence, rank};
 use super::delay::{self, DelayFault, LinkDelay};

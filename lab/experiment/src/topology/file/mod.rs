@@ -50,8 +50,8 @@ mod written;
 use core::fmt;
 use std::path::Path;
 
-use kv_config::terminal::escape;
-use kv_config::text_file;
+use kv_terminal::terminal::escape;
+use kv_terminal::text_file;
 
 use super::{DEGREE_MAX, Graph, GraphName, NODES_MAX, Topology};
 pub(crate) use attribute::delay_names;

@@ -4,8 +4,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use kv_config::terminal::escape;
-use kv_config::text_file::TextError;
+use kv_terminal::terminal::escape;
+use kv_terminal::text_file::TextError;
 
 use super::{FILE_LEN_MAX, LINKS_MAX, NAME_LEN_MAX};
 use crate::topology::{DEGREE_MAX, NODES_MAX};

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use indexmap::{IndexMap, IndexSet};
-use kv_config::terminal::escape;
+use kv_terminal::terminal::escape;
 
 use super::attribute::{Attribute, Evidence};
 use super::delay::LinkDelay;

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
-use kv_config::text_file::{self, TextError};
+use kv_terminal::text_file::{self, TextError};
 use unicode_normalization::{IsNormalized, UnicodeNormalization as _, is_nfc_quick};
 
 use super::problem::EdgeListProblem;

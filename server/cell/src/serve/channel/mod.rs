@@ -19,10 +19,10 @@ use core::time::Duration;
 use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+pub(super) use kv_common::noise::Frame;
+use kv_common::noise::{self, wrong_key};
+use kv_common::throttle::Throttle;
 use rumormill::Key;
-pub(super) use rumormill_host::noise::Frame;
-use rumormill_host::noise::{self, wrong_key};
-use rumormill_host::throttle::Throttle;
 use rumormill_tokio::Cluster;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader, BufWriter, copy, sink};
 use tokio::net::TcpStream;

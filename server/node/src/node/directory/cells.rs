@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use kv_catalog::{Catalog, Host};
-use kv_config::member_role::{DAMAGE, HEALTH, HTTP, LOST_CELL, SERVED_CELL, cells, name_cells};
+use kv_status::member_role::{DAMAGE, HEALTH, HTTP, LOST_CELL, SERVED_CELL, cells, name_cells};
 use rumormill::Node;
 use thiserror::Error;
 use tokio::time::Instant;

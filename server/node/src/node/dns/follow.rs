@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kv_config::answers::{KnownLeader, LeaderQuery};
+use kv_status::answers::{KnownLeader, LeaderQuery};
 use rumormill_mio::{Handle, HandleError};
 use tokio::sync::oneshot;
 use tokio::time::sleep;

@@ -36,7 +36,7 @@ const SOCKETS_MAX: usize = 256;
 
 /// Returns [`SOCKETS_MAX`], or less where a process may open few files.
 pub(super) fn sockets_max() -> usize {
-    rumormill_host::file_limit::Share::NODE_DNS.files().min(SOCKETS_MAX)
+    kv_common::file_limit::Share::NODE_DNS.files().min(SOCKETS_MAX)
 }
 
 pub use kv_catalog::dns::Domain;
@@ -111,7 +111,7 @@ fn bind_udp_and_tcp(addr: SocketAddr) -> io::Result<(UdpSocket, TcpListener)> {
     let mut attempts = 0;
     loop {
         attempts += 1;
-        let tcp = rumormill_host::socket::listen(addr)?;
+        let tcp = kv_common::socket::listen(addr)?;
         match UdpSocket::bind(tcp.local_addr()?) {
             Ok(udp) => {
                 tcp.set_nonblocking(true)?;

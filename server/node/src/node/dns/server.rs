@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv_catalog::dns::{Answer, Transport};
+use kv_common::strangers::Strangers;
 use kv_config::resolve::exchange;
-use rumormill_host::strangers::Strangers;
 use tokio::net::tcp::ReadHalf;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::{Semaphore, mpsc};
@@ -69,7 +69,7 @@ async fn serve_udp(socket: Arc<DnsSocket>, resolver: &Arc<DnsResolver>) {
     }
 }
 
-/// DNS has no authentication, so every connection stays a [stranger](rumormill_host::strangers). Silent connections thus
+/// DNS has no authentication, so every connection stays a [stranger](kv_common::strangers). Silent connections thus
 /// displace each other, and cannot fill the port.
 async fn serve_tcp(listener: TcpListener, resolver: &Arc<DnsResolver>) {
     let strangers = Strangers::new(super::sockets_max());

@@ -9,15 +9,15 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse as _, Response};
-use percent_encoding::percent_decode_str;
-use rumormill_host::access::{Caller, Denied, Need};
-use rumormill_host::guard::{
+use kv_common::access::{Caller, Denied, Need};
+use kv_common::guard::{
     CHECK_NEEDS_TOKEN, TEAM_CHECK, ask_for_token, client_addr, is_local, on_wrong_password,
     request_secret,
 };
-use rumormill_host::http_error::HttpError;
-use rumormill_host::http_server::{accept_client, client_method, reject_client};
-use rumormill_host::precondition::refuse_conditional_write;
+use kv_common::http_error::HttpError;
+use kv_common::http_server::{accept_client, client_method, reject_client};
+use kv_common::precondition::refuse_conditional_write;
+use percent_encoding::percent_decode_str;
 use tokio::time::timeout;
 
 use super::guard::Trusted;

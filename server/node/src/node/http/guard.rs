@@ -7,8 +7,8 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::{Html, IntoResponse as _, Response};
-use rumormill_host::guard::{hides_origin, is_browser_by_name, is_cross_site};
-use rumormill_host::http_error::HttpError;
+use kv_common::guard::{hides_origin, is_browser_by_name, is_cross_site};
+use kv_common::http_error::HttpError;
 
 use crate::permit::Permit;
 

@@ -9,11 +9,12 @@ use axum::extract::{
     DefaultBodyLimit, FromRequest as _, FromRequestParts, RawQuery, Request, State,
 };
 use axum::http::request::Parts;
-use kv_config::answers::KeysView;
-use kv_config::keys::{KeyChange, RotationError, parse_install};
+use kv_common::http_error::HttpError;
+use kv_common::http_server::key_routes::{BODY_LEN_MAX, KeyCredential, KeySelection};
+use kv_config::keys::KeyChange;
+use kv_status::answers::KeysView;
+use kv_status::key_manager::{RotationError, parse_install};
 use rumormill::AskId;
-use rumormill_host::http_error::HttpError;
-use rumormill_host::http_server::key_routes::{BODY_LEN_MAX, KeyCredential, KeySelection};
 use tokio::runtime;
 
 use super::operate::Operator;

@@ -34,10 +34,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::{Extension, Router};
-use rumormill_host::http_server::PortTokens;
-use rumormill_host::strangers::PortLimits;
-use rumormill_host::tls::HttpTls;
-use rumormill_host::{file_limit, http_server};
+use kv_common::http_server::PortTokens;
+use kv_common::strangers::PortLimits;
+use kv_common::tls::HttpTls;
+use kv_common::{file_limit, http_server};
 use tokio::sync::oneshot;
 
 use state::Token;
@@ -164,8 +164,9 @@ pub(crate) fn bind(addr: SocketAddr) -> io::Result<TcpListener> {
 
 #[cfg(test)]
 mod tests {
+    use kv_common::guard::Password;
+
     use super::*;
-    use rumormill_host::guard::Password;
 
     #[test]
     fn a_node_warns_of_an_unprotected_public_listener() {

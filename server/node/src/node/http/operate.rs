@@ -10,20 +10,20 @@ use axum::extract::{FromRequestParts, RawQuery, State};
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use bytes::Bytes;
+use kv_common::guard::{is_asked_by_address, is_local};
+use kv_common::http_error::HttpError;
 use kv_config::Seed;
-use kv_config::answers::{
+use kv_config::resolve::{Addresses, LookupResult};
+use kv_status::answers::{
     AddressView, JOIN_WAIT_MAX_MS, JoinOutcome, JoinView, LEAVE_LOSSES, OPERATOR, SeedView,
 };
-use kv_config::resolve::{Addresses, LookupResult};
 use rumormill::SEEDS_MAX;
-use rumormill_host::guard::{is_asked_by_address, is_local};
 
 use super::guard::{Trusted, admit};
 use super::query::QueryParams;
 use super::state::{HttpState, send_command};
 use crate::node::command::Command;
 use crate::permit::Permit;
-use rumormill_host::http_error::HttpError;
 
 pub(super) const HELP: &str =
     "kv-demo join, forget, leave and keys ask for more, from this host only\n";

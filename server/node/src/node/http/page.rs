@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse as _, Response};
-use rumormill_host::page::{self, Page};
+use kv_common::page::{self, Page};
 
 use super::{consul, kv, operate, watch};
 

@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use axum::Error;
 use axum::body::{Body, Bytes, HttpBody};
 use hyper::body::{Frame, SizeHint};
-use rumormill_host::access::Caller;
+use kv_common::access::Caller;
 
 struct RevocableBody {
     body: Body,

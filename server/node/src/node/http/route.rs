@@ -5,8 +5,8 @@ use std::pin::Pin;
 use axum::body::Bytes;
 use axum::extract::Request;
 use axum::response::Response;
+use kv_common::access::{Denied, Need, Scope};
 use percent_encoding::percent_decode_str;
-use rumormill_host::access::{Denied, Need, Scope};
 
 use super::state::HttpState;
 use crate::permit::{Permit, fold_service_name};

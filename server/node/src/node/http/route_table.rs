@@ -16,9 +16,9 @@
 use axum::handler::Handler;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse as _, Response};
-use rumormill_host::access::{Need, Scope};
-use rumormill_host::http_error::{HttpError, method_not_allowed};
-use rumormill_host::refusal_code::RefusalCode;
+use kv_common::access::{Need, Scope};
+use kv_common::http_error::{HttpError, method_not_allowed};
+use kv_common::refusal_code::RefusalCode;
 
 use super::consul::{ConsulRequest, View, agent, catalog, cell_rules, external};
 use super::route::{Argument, Route, Rule, is_consul_path};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rumormill_host::tls::HttpTls;
+use kv_common::tls::HttpTls;
 use rumormill_lock::Tls;
 
 use crate::node::setup::NodeSetup;

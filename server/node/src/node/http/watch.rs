@@ -8,21 +8,22 @@ use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use kv_catalog::Catalog;
-use kv_config::answers::{
+use kv_common::access::{Caller, Need, Scope};
+use kv_common::consul::json;
+use kv_common::http_error::HttpError;
+use kv_common::http_server::member_routes::{parse_events_query, parse_rtt_query};
+use kv_common::log_output;
+use kv_common::metrics::Metrics;
+use kv_common::tls::expiry;
+use kv_status::answers::{
     Change, KnownLeader, LeaderQuery, LeaderView, MembersBody, NameView, StatusView,
 };
-use kv_config::diagnosis::diagnose;
-use kv_config::membership::problems::Problem;
-use kv_config::membership::{StatusBody, round_trip};
-use kv_config::terminal::escape;
+use kv_status::diagnosis::diagnose;
+use kv_status::membership::problems::Problem;
+use kv_status::membership::{StatusBody, round_trip};
 use kv_store::Element;
+use kv_terminal::terminal::escape;
 use rumormill_group::election::Algorithm;
-use rumormill_host::access::{Caller, Need, Scope};
-use rumormill_host::consul::json;
-use rumormill_host::http_server::member_routes::{parse_events_query, parse_rtt_query};
-use rumormill_host::log_output;
-use rumormill_host::metrics::Metrics;
-use rumormill_host::tls::expiry;
 use rumormill_mio::Handle;
 
 use super::guard::may_read;
@@ -34,7 +35,6 @@ use crate::node::metrics;
 use crate::node::snapshot::NodeSnapshot;
 use crate::permit::{Permit, fold_service_name};
 use crate::services::{failing_checks, first_service_names, service_names, services_named};
-use rumormill_host::http_error::HttpError;
 
 /// Version of the program, which all packages of the workspace share.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -160,7 +160,7 @@ pub(super) async fn readiness(
     .await?;
     if let Some(why) = unready {
         let is_isolated = why == kv_config::greeting::NO_SEED_REACHED;
-        let code = is_isolated.then_some(rumormill_host::refusal_code::RefusalCode::NoSeedReached);
+        let code = is_isolated.then_some(kv_common::refusal_code::RefusalCode::NoSeedReached);
         return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why).with_refusal_code(code));
     }
     let warnings = warnings.iter().map(|warning| format!("but {}\n", escape(warning)));
@@ -183,7 +183,7 @@ pub(super) async fn metrics(
     .await?;
     state.access.add_metrics(&mut metrics);
     log_output::add_metrics(&mut metrics);
-    rumormill_host::strangers::add_metrics(&mut metrics);
+    kv_common::strangers::add_metrics(&mut metrics);
     expiry::add_metrics(&mut metrics);
     let build_info = format!("build_info{{version=\"{VERSION}\"}}");
     metrics.add(&build_info, "Always 1; the label is the version of the program.", 1);

@@ -6,9 +6,9 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use kv_config::member_role::CELL;
 use kv_config::settings::Settings;
 use kv_config::{Mode, Overrides};
+use kv_status::member_role::CELL;
 use rumormill::{Instant, Key, NodeName};
 use rumormill_net::{HostName, SeedNames};
 use rumormill_sim::{Chance, Clock, Latency, Link, Network, ProcessId, Ratio, Spawn, World};

@@ -4,9 +4,9 @@ use std::cell::Cell;
 use std::net::SocketAddr;
 use std::rc::Rc;
 
-use kv_config::answers::HostFault;
+use kv_common::address_hints::GuessSettings;
+use kv_status::answers::HostFault;
 use rumormill::{Event, EventKind, Instant, NodeName};
-use rumormill_host::address_hints::GuessSettings;
 use rumormill_net::LookupJob;
 use rumormill_sim::{App, Ctl};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kv_config::answers::HostFault;
+use kv_status::answers::HostFault;
 use rumormill::Instant;
 
 use super::disk::MemoryDisk;

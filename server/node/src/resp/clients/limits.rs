@@ -1,7 +1,7 @@
 //! Limits on the combined memory of all clients.
 
+use kv_common::client_memory::{EVICTION_ERROR, round_down_to_step};
 use mio::Token;
-use rumormill_host::client_memory::{EVICTION_ERROR, round_down_to_step};
 use rumormill_mio::Ctl;
 
 use super::{Clients, token_of};

@@ -4,10 +4,10 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use kv_common::file_limit;
+use kv_common::strangers::count_displaced;
 use mio::Interest;
 use mio::net::TcpStream;
-use rumormill_host::file_limit;
-use rumormill_host::strangers::count_displaced;
 use rumormill_mio::Ctl;
 use rumormill_redis::clients::ClientInfo;
 use rumormill_redis::introduction::Names;

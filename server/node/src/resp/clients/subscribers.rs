@@ -4,8 +4,8 @@
 //! they empty a local cache when they reconnect. So closing the connection is how a node reports a loss.
 
 use kv_config::names;
-use kv_config::terminal::escape;
 use kv_store::{Now, Replica};
+use kv_terminal::terminal::escape;
 use rumormill::{EventKind, NodeName};
 use rumormill_mio::Ctl;
 use rumormill_redis::session::UNREAD_MESSAGES_MAX;

@@ -1,7 +1,7 @@
 //! Commands about the connection, which all servers execute alike.
 
 use bytes::Bytes;
-use rumormill_host::guard::on_wrong_password;
+use kv_common::guard::on_wrong_password;
 use rumormill_redis::session::commands::{Server, SessionCommand};
 
 use super::super::session::{CommandEnv, Session, SharedState};

@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use bytes::Bytes;
-use rumormill_host::script_timer::limit_time;
+use kv_common::script_timer::limit_time;
 use rumormill_redis::data::{Context, Dataset, StoreKeys};
 use rumormill_redis::glob;
 use rumormill_redis::reply::{Fault, Reply};

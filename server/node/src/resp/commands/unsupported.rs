@@ -1,7 +1,7 @@
 //! Errors for Redis commands that nodes do not support, each with the reason.
 
 use bytes::Bytes;
-use kv_config::member_role::redis_of_cell;
+use kv_status::member_role::redis_of_cell;
 use rumormill::Node;
 use rumormill_redis::commands::Command;
 use rumormill_redis::reply::Fault;

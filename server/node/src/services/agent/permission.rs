@@ -6,7 +6,7 @@
 //! change, so the id cannot pass to another team in between.
 
 use kv_catalog::record::NODE_CHECKS_ID;
-use rumormill_host::access::{Access, Denied, Need, Scope};
+use kv_common::access::{Access, Denied, Need, Scope};
 
 use super::Registry;
 use crate::permit::{ALL_SERVICES, Permit, fold_service_name};

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use kv_catalog::Health;
 use kv_catalog::service::OUTPUT_LEN_MAX;
-use kv_config::child::capture_output;
+use kv_terminal::child::capture_output;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 

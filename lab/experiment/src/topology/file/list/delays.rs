@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use kv_config::terminal::escape;
+use kv_terminal::terminal::escape;
 
 use super::sheet::{Row, Sheet};
 use crate::topology::file::attribute::Attribute;

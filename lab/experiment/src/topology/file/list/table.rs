@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use kv_config::terminal::escape;
+use kv_terminal::terminal::escape;
 
 use super::columns::Columns;
 use super::delays::{DelayColumn, skip_unnamed};

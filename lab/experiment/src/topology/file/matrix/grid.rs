@@ -1,6 +1,6 @@
 //! The cells of a latency table, and their conversion to a square of round trips.
 
-use kv_config::terminal::escape;
+use kv_terminal::terminal::escape;
 
 use super::caption::Meaning;
 use super::cell::{self, Cells};

@@ -38,7 +38,7 @@ impl RoundTrips {
     ///
     /// [`RoundTripsError`] if the file cannot be read, or if a cell is no time or cannot be assigned to two hosts.
     pub fn read(path: &Path) -> Result<Self, RoundTripsError> {
-        let text = kv_config::text_file::read(path, super::FILE_LEN_MAX).map_err(|error| {
+        let text = kv_terminal::text_file::read(path, super::FILE_LEN_MAX).map_err(|error| {
             RoundTripsError { path: path.to_owned(), line: None, reason: error.to_string() }
         })?;
         Self::parse(path, &text::composed(&text))

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use indexmap::{IndexMap, IndexSet};
-use kv_config::terminal::escape;
+use kv_terminal::terminal::escape;
 
 use super::caption::unit_in;
 use super::cell::{self, CAPTION_LINES_MAX, Cells, SEPARATORS, key};

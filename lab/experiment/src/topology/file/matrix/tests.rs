@@ -1,6 +1,6 @@
 //! Latency tables as people publish them.
 
-use kv_config::text_file;
+use kv_terminal::text_file;
 
 use super::*;
 use crate::topology::file::{Fit, ParsedNetwork};

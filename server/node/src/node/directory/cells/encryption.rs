@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use kv_catalog::Catalog;
-use kv_config::member_role::NOISE;
+use kv_status::member_role::NOISE;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
@@ -68,7 +68,7 @@ impl NoiseServers {
 #[cfg(test)]
 mod tests {
     use kv_catalog::{CatalogBuilder, Host};
-    use kv_config::member_role::HTTP;
+    use kv_status::member_role::HTTP;
 
     use super::*;
 

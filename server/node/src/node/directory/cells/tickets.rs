@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use rumormill_host::tickets::{DatedTicket, LogPosition, RequestNumbers, WINDOW};
+use kv_common::tickets::{DatedTicket, LogPosition, RequestNumbers, WINDOW};
 use rumormill_mio::entropy;
 
 use super::STATUSES_MAX;

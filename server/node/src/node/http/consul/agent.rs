@@ -4,12 +4,10 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use kv_catalog::record::NODE_CHECKS_ID;
 use kv_catalog::{Health, Service};
-use kv_config::answers::{DISK_TIMEOUT, OPERATOR};
-use rumormill_host::consul::{
-    REVISION, Staleness, VERSION, agent_member, agent_self, json, with_index,
-};
-use rumormill_host::http_error::HttpError;
-use rumormill_host::query::QueryParams;
+use kv_common::consul::{REVISION, Staleness, VERSION, agent_member, agent_self, json, with_index};
+use kv_common::http_error::HttpError;
+use kv_common::query::QueryParams;
+use kv_status::answers::{DISK_TIMEOUT, OPERATOR};
 use serde_json::{Value, json};
 
 use super::{ConsulRequest, filter, objects, parse_body, refused, unacknowledged};

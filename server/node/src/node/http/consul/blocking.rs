@@ -10,12 +10,12 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use bytes::Bytes;
 use kv_catalog::Catalog;
-use rumormill_host::blocking::{WakeQueue, Watch, Watchers};
+use kv_common::blocking::{WakeQueue, Watch, Watchers};
 use tokio::sync::{OnceCell, watch};
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
-use rumormill_host::http_error::HttpError;
+use kv_common::http_error::HttpError;
 
 use super::view::View;
 use super::visibility::Visibility;

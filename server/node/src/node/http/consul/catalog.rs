@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use axum::response::Response;
 use kv_catalog::{Catalog, Health, Host, Instance, Node, prefer_steady};
+use kv_common::blocking::BlockingParams;
+use kv_common::consul::{Staleness, json_text, no_path, to_json, with_index};
+use kv_common::http_error::HttpError;
+use kv_common::query::QueryParams;
 use kv_config::names;
-use rumormill_host::blocking::BlockingParams;
-use rumormill_host::consul::{Staleness, json_text, no_path, to_json, with_index};
 use serde_json::{Value, json};
 
 use super::blocking::{BlockingQueries, build_aside};
@@ -16,8 +18,6 @@ use super::filter::Filter;
 use super::visibility::Visibility;
 use super::{ConsulRequest, View, filter, objects, refused};
 use crate::node::http::state::{HttpState, read_node};
-use rumormill_host::http_error::HttpError;
-use rumormill_host::query::QueryParams;
 
 /// Responds with a view of the catalog. A blocking query first waits for a change of that view.
 pub(in crate::node::http) async fn answer(

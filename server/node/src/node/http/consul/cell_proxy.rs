@@ -26,16 +26,17 @@ use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, Request, StatusCode, Uri, header};
 use axum::response::Response;
 use http_body_util::{BodyExt as _, Limited};
-use kv_config::diagnosis::OTHER_CELL;
-use rumormill_host::blocking::{BlockingParams, WAIT_MAX};
-use rumormill_host::forward::{AGENT, RULES_REQUIRED, SendError, Transport, Upstream};
-use rumormill_host::guard::{
+use kv_common::blocking::{BlockingParams, WAIT_MAX};
+use kv_common::forward::{AGENT, RULES_REQUIRED, SendError, Transport, Upstream};
+use kv_common::guard::{
     CONSUL_TOKEN, WRONG_PASSWORD_DELAY, client_addr, is_asked_by_address, is_cross_site,
     on_wrong_password,
 };
-use rumormill_host::query::{QueryParams, replace_param};
-use rumormill_host::refusal_code::RefusalCode;
-use rumormill_host::tickets::LogPosition;
+use kv_common::http_error::HttpError;
+use kv_common::query::{QueryParams, replace_param};
+use kv_common::refusal_code::RefusalCode;
+use kv_common::tickets::LogPosition;
+use kv_status::diagnosis::OTHER_CELL;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::connection::{CellServer, ConnectError};
@@ -45,7 +46,6 @@ use crate::node::directory::cells::{
 };
 use crate::node::http::guard::Trusted;
 use crate::node::http::state::{HttpState, read_node};
-use rumormill_host::http_error::HttpError;
 
 /// Timeout for connecting to a server.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -100,7 +100,7 @@ pub(super) async fn forward(
     }
     match ForwardedRequest::new(head, body, agent).await?.send_to_cell(state, &access).await {
         Err(refusal) if needs_none && refusal.status == StatusCode::INTERNAL_SERVER_ERROR => {
-            Ok(rumormill_host::consul::json(&serde_json::json!("")))
+            Ok(kv_common::consul::json(&serde_json::json!("")))
         }
         answer => answer,
     }

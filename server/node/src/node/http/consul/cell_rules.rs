@@ -9,10 +9,10 @@ use axum::body::to_bytes;
 use axum::extract::{Request, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
-use rumormill_host::forward::RULES_REQUIRED;
-use rumormill_host::guard::{FORWARDED_FOR, client_addr, is_local};
-use rumormill_host::http_error::HttpError;
-use rumormill_host::refusal_code::RefusalCode;
+use kv_common::forward::RULES_REQUIRED;
+use kv_common::guard::{FORWARDED_FOR, client_addr, is_local};
+use kv_common::http_error::HttpError;
+use kv_common::refusal_code::RefusalCode;
 
 use super::{admit_by_method, cell_proxy};
 use crate::node::http::guard::Trusted;

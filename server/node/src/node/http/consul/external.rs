@@ -3,7 +3,7 @@
 
 use axum::http::StatusCode;
 use axum::response::Response;
-use rumormill_host::http_error::HttpError;
+use kv_common::http_error::HttpError;
 use serde_json::Value;
 
 use super::{ConsulRequest, parse_body, refused, unacknowledged};
@@ -50,5 +50,5 @@ async fn apply<E: ToString>(
     }
     permit.record_change(Some(change.node.as_bytes()));
     state.agent.change_external(change).await.map_err(unacknowledged)?;
-    Ok(rumormill_host::consul::json(&true))
+    Ok(kv_common::consul::json(&true))
 }

@@ -29,8 +29,8 @@ use axum::body::{Bytes, to_bytes};
 use axum::extract::{FromRequest, Request};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
-use rumormill_host::http_error::HttpError;
-use rumormill_host::query::QueryParams;
+use kv_common::http_error::HttpError;
+use kv_common::query::QueryParams;
 use serde_json::Value;
 
 use blocking::BlockingQueries;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kv_catalog::Node;
-use rumormill_host::access::{Caller, Need, Rules, Scope};
+use kv_common::access::{Caller, Need, Rules, Scope};
 
 use super::view::View;
 use crate::permit::fold_service_name;

@@ -14,9 +14,9 @@ use std::sync::Once;
 use axum::body::Body;
 use axum::http::request::Parts;
 use axum::response::Response;
-use rumormill_host::forward::{SendError, Transport, Upstream};
-use rumormill_host::noise::NoiseStream;
-use rumormill_host::socket;
+use kv_common::forward::{SendError, Transport, Upstream};
+use kv_common::noise::NoiseStream;
+use kv_common::socket;
 use rumormill_lock::tls::explain_failure;
 use tokio::net::TcpStream;
 

@@ -8,8 +8,8 @@ use axum::body::{Body, to_bytes};
 use axum::http::request::Parts;
 use axum::http::{Request, StatusCode};
 use axum::response::Response;
-use kv_config::member_role::{LOST_CELL, SERVED_CELL};
-use rumormill_host::forward::Upstream;
+use kv_common::forward::Upstream;
+use kv_status::member_role::{LOST_CELL, SERVED_CELL};
 use serde_json::Value;
 use tokio::time::timeout;
 

@@ -8,10 +8,10 @@ use axum::http::{Method, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
-use rumormill_host::http_error::HttpError;
-use rumormill_host::query::QueryParams;
-use rumormill_host::refusal_code::RefusalCode;
-use rumormill_host::tickets::DatedTicket;
+use kv_common::http_error::HttpError;
+use kv_common::query::QueryParams;
+use kv_common::refusal_code::RefusalCode;
+use kv_common::tickets::DatedTicket;
 
 use crate::node::directory::cells::{CellChoice, IssuedTicket};
 
