@@ -117,6 +117,12 @@ fn the_lab_needs_no_server() {
     }
 }
 
+#[test]
+fn the_lab_needs_neither_the_diagnosis_nor_the_catalog() {
+    let of_lab = reachable_crates("kv-lab");
+    assert!(!of_lab.contains("kv-status") && !of_lab.contains("kv-catalog"), "{of_lab:?}");
+}
+
 /// The cell still gets that crate through the tokio runtime, which offers elections.
 #[test]
 fn the_cell_does_not_use_the_groups() {
