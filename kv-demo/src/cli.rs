@@ -241,10 +241,6 @@ impl RttArgs {
 impl Cli {
     /// Parses the command line, the environment and the configuration file. For `--help`, and on errors in
     /// flags and variables, prints a text and exits.
-    ///
-    /// # Errors
-    ///
-    /// [`ConfigError`]
     pub(crate) fn read() -> Result<Self, ConfigError> {
         program::adopt_name(std::env::args_os().next().unwrap_or_default().as_ref(), || {
             Self::command().get_subcommands().map(|it| it.get_name().to_owned()).collect()

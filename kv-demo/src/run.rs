@@ -65,10 +65,6 @@ fn lock(has_ended: &HasEnded) -> MutexGuard<'_, bool> {
 impl Run {
     /// Registers the service, runs the command and deregisters the service. Returns the exit status of the
     /// command.
-    ///
-    /// # Errors
-    ///
-    /// [`RunError`]
     pub(crate) fn run(self) -> Result<ExitStatus, RunError> {
         let (sender, signals) = mpsc::channel();
         child::on_signal(move |signal| {

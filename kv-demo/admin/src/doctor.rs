@@ -27,19 +27,11 @@ pub struct Finding {
 }
 
 /// Checks that a node or a cell's server answers its liveness probe, which needs no token.
-///
-/// # Errors
-///
-/// [`RequestError`].
 pub fn check_alive(client: &NodeClient) -> Result<(), RequestError> {
     client.text("healthz").map(drop)
 }
 
 /// Examines a node or a cell's server, and prints the findings. Returns the number of findings.
-///
-/// # Errors
-///
-/// [`RequestError`].
 pub fn run(
     client: &NodeClient,
     format: MembersFormat,

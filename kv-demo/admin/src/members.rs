@@ -30,10 +30,6 @@ pub(crate) fn print_json(value: &serde_json::Value, out: &mut impl Write) -> io:
 }
 
 /// Prints the members that have all of `tags`.
-///
-/// # Errors
-///
-/// [`RequestError`].
 pub fn print(
     client: &NodeClient,
     tags: &[Tag],

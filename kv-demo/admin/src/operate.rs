@@ -188,10 +188,6 @@ pub fn forget(
 
 /// Like [`leave`], with a choice of the output format. Returns whether the node has given up keys or messages.
 /// If the call `decommissions` the node, the keys that only its disk has count as given up.
-///
-/// # Errors
-///
-/// [`OperateError`].
 pub fn leave(
     addr: &SeedAddr,
     wait: Duration,

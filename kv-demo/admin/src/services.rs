@@ -93,19 +93,11 @@ impl ServiceDefinition {
 }
 
 /// Registers a service without an expiry.
-///
-/// # Errors
-///
-/// [`RequestError`]
 pub fn register(client: &NodeClient, service: &ServiceDefinition) -> Result<(), RequestError> {
     client.put("v1/agent/service/register", &service.definition())
 }
 
 /// Deregisters a service.
-///
-/// # Errors
-///
-/// [`RequestError`]
 pub fn deregister(client: &NodeClient, id: &str) -> Result<(), RequestError> {
     client.put(&format!("v1/agent/service/deregister/{}", encode_path(id)), &Value::Null)
 }
@@ -134,10 +126,6 @@ pub const RENEW_EVERY: Duration = Duration::from_secs(5);
 
 /// Registers a service for some seconds, or renews the registration. To be called every [`RENEW_EVERY`], so
 /// that a restarted node learns of the service again.
-///
-/// # Errors
-///
-/// [`RequestError`]
 pub fn renew(client: &NodeClient, service: &ServiceDefinition) -> Result<(), RequestError> {
     let mut definition = service.definition();
     let own = json!({
@@ -157,10 +145,6 @@ pub fn renew(client: &NodeClient, service: &ServiceDefinition) -> Result<(), Req
 
 /// Ends the registration that a process has [renewed](renew). The service stays while another process runs it under the
 /// same ID, as during a restart without a gap.
-///
-/// # Errors
-///
-/// [`RequestError`]
 pub fn release(client: &NodeClient, id: &str, process: u32) -> Result<(), RequestError> {
     match &other_processes(client, id, process)?[..] {
         [] => deregister(client, id),
@@ -209,10 +193,6 @@ const INSTANCES: [Column; 6] = [
 ];
 
 /// Prints all services, or the instances of the service `name`.
-///
-/// # Errors
-///
-/// [`RequestError`]
 pub fn print(
     client: &NodeClient,
     name: Option<&str>,

@@ -87,10 +87,6 @@ pub struct Outcome {
 impl Import {
     /// Copies all keys, and follows the source until the user wants to switch over. Returns `None` if the
     /// user stops the import instead. `tell` receives lines about unsupported keys and about the progress.
-    ///
-    /// # Errors
-    ///
-    /// [`ImportError`]
     pub fn run(
         &self,
         intent: impl Fn() -> Intent,

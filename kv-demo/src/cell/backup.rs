@@ -128,10 +128,6 @@ struct Version {
 ///
 /// With `is_stale`, the answering server's own state is saved. Otherwise the backup has every acknowledged write, and
 /// fails if the cell has no leader.
-///
-/// # Errors
-///
-/// [`BackupError`]
 pub(crate) fn backup(
     client: &Client,
     path: &Path,
@@ -312,10 +308,6 @@ fn flags(value: &Value) -> Option<u64> {
 
 /// Restores all keys of a backup, or none, and likewise the data of Redis' clients. Backups contain neither
 /// sessions nor locks.
-///
-/// # Errors
-///
-/// [`BackupError`]
 pub(crate) fn restore(
     client: &Client,
     path: &Path,

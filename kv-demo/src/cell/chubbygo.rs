@@ -119,10 +119,6 @@ fn is_local(seed: &Seed) -> bool {
 }
 
 /// Reads `server_config.json`. Timeouts and sizes in the file are ignored.
-///
-/// # Errors
-///
-/// [`ChubbyGoError`]
 pub(crate) fn server(path: &Path) -> Result<ServerConfig, ChubbyGoError> {
     let file: ServerFile = read(path, "server_config.json")?;
     let port = file.myport.trim_start_matches(':').parse::<u16>().ok();
@@ -151,10 +147,6 @@ pub(crate) fn server(path: &Path) -> Result<ServerConfig, ChubbyGoError> {
 }
 
 /// Reads the HTTP addresses of the servers from `client_config.json`.
-///
-/// # Errors
-///
-/// [`ChubbyGoError`]
 pub(crate) fn http_addrs(path: &Path) -> Result<Vec<String>, ChubbyGoError> {
     let file: ClientFile = read(path, "client_config.json")?;
     let http = |addr: &String| {

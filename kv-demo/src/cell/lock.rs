@@ -121,10 +121,6 @@ impl LockedCommand {
     /// Acquires the lock, runs the command and releases the lock. Returns the command's exit status. A signal
     /// ends this process while it waits; later the signal is sent to the command. The program must have called
     /// [`child::intercept_signals`] at its start.
-    ///
-    /// # Errors
-    ///
-    /// [`LockError`]
     pub(crate) fn run(&self, client: &Client) -> Result<ExitStatus, LockError> {
         let stage = Arc::new(Mutex::new(Stage::Begins));
         let signalled = Arc::clone(&stage);

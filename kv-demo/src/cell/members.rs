@@ -37,10 +37,6 @@ pub(crate) struct Members {
 
 impl Members {
     /// Asks a server or a node. `is_in_cell` returns whether the cell has a server with an id.
-    ///
-    /// # Errors
-    ///
-    /// [`ClientError`]
     pub(crate) fn fetch(
         client: &Client,
         is_in_cell: impl Fn(&str) -> bool,

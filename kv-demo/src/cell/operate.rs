@@ -279,10 +279,6 @@ fn change_members(
 }
 
 /// Removes a server from the cell permanently.
-///
-/// # Errors
-///
-/// [`OperateError`]
 pub(crate) fn remove(
     client: &Client,
     name: &str,
@@ -306,10 +302,6 @@ pub(crate) fn remove(
 }
 
 /// Makes a server a voter without waiting until it has caught up.
-///
-/// # Errors
-///
-/// [`OperateError`]
 pub(crate) fn add(
     client: &Client,
     name: &str,
@@ -325,10 +317,6 @@ pub(crate) fn add(
 }
 
 /// Transfers the leadership to the named server, or to the one with the most complete log.
-///
-/// # Errors
-///
-/// [`OperateError`]
 pub(crate) fn transfer(
     client: &Client,
     name: Option<&str>,

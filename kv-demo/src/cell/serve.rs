@@ -175,10 +175,6 @@ pub(crate) enum CellError {
 }
 
 /// Runs a server until a signal stops it.
-///
-/// # Errors
-///
-/// [`CellError`]
 pub(crate) fn run(setup: &CellSetup) -> Result<(), CellError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let system = |source| CellError::System { what: "watch sockets", source };

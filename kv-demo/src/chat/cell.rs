@@ -31,10 +31,6 @@ const LINES_KEPT: usize = 1_000;
 
 /// Sends the lines of standard input to a group through a cell, and prints the lines of all writers. Returns when the
 /// input has ended. With `is_json`, each line is printed as a JSON object.
-///
-/// # Errors
-///
-/// [`ChatError`]
 pub(crate) fn run(
     client: &Client,
     group: &str,

@@ -55,10 +55,6 @@ pub(crate) struct ChatSetup {
 }
 
 /// Runs a chat member until the input has ended and all members have received the lines, or until a signal.
-///
-/// # Errors
-///
-/// [`ChatError`]
 pub(crate) fn run(setup: &ChatSetup) -> Result<(), ChatError> {
     let params = rumormill::Params::try_from(setup.settings.guest_config(setup.forwards_foreign))?;
     let system = |what| move |source| ChatError::System { what, source };

@@ -53,10 +53,6 @@ pub(crate) enum ReadError {
 
 /// Parses a command line. Missing flags are taken from the environment, which `variable` reads, and from the
 /// file that `--config` names.
-///
-/// # Errors
-///
-/// [`ReadError`]
 pub(crate) fn read(
     mut arguments: Vec<OsString>,
     variable: impl Fn(&str) -> Option<OsString>,

@@ -63,10 +63,6 @@ impl Record {
     }
 
     /// Checks the limits. Records received from other nodes have to pass the same check.
-    ///
-    /// # Errors
-    ///
-    /// [`ServiceError`].
     pub fn check(&self) -> Result<(), ServiceError> {
         match self {
             Self::Service(service) => service.check(),

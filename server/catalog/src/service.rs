@@ -217,10 +217,6 @@ impl Service {
     }
 
     /// Checks the limits. Definitions received from other nodes have to pass the same check.
-    ///
-    /// # Errors
-    ///
-    /// [`ServiceError`].
     pub fn check(&self) -> Result<(), ServiceError> {
         check_name("the service's name", &self.name, NAME_LEN_MAX)?;
         check_name("the service's id", &self.id, NAME_LEN_MAX)?;

@@ -96,10 +96,6 @@ impl Upstream {
     }
 
     /// Sends a client's request, and returns the response for that client.
-    ///
-    /// # Errors
-    ///
-    /// [`SendError`]
     pub async fn send(&mut self, head: &Parts, body: Body) -> Result<Response, SendError> {
         let mut request = Request::new(body);
         *request.method_mut() = head.method.clone();

@@ -70,19 +70,11 @@ pub fn in_environment(variable: &str) -> Option<Zeroizing<String>> {
 
 impl Secret {
     /// Reads the password that clients must present. `None` if there is none.
-    ///
-    /// # Errors
-    ///
-    /// [`SecretError`]
     pub fn read(&self) -> Result<Option<Password>, SecretError> {
         Ok(self.text()?.map(|text| Password::new(text.as_bytes())))
     }
 
     /// Reads a bearer token. Sent in an HTTP header, a token may only contain printable ASCII characters.
-    ///
-    /// # Errors
-    ///
-    /// [`SecretError`]
     pub fn read_token(&self) -> Result<Option<Password>, SecretError> {
         let text = self.text()?;
         if text.iter().any(|text| !fits_header(text)) {
@@ -93,10 +85,6 @@ impl Secret {
 
     /// Reads the first line, without the blanks that editors and templates leave around it. `None` if there
     /// is no password.
-    ///
-    /// # Errors
-    ///
-    /// [`SecretError`]
     pub fn text(&self) -> Result<Option<Zeroizing<String>>, SecretError> {
         let text = match self {
             Self::None => return Ok(None),

@@ -88,10 +88,6 @@ pub enum WireError {
 impl WireOptions {
     /// Reads the key file. Returns the settings, the file to which changes of the keyring are written, and
     /// warnings about that file.
-    ///
-    /// # Errors
-    ///
-    /// [`WireError`].
     pub fn grant(self) -> Result<(WireSettings, Option<KeyFile>, Vec<String>), WireError> {
         let (file, keyring, hints) = match &self.encrypt_key_file {
             Some(path) => {

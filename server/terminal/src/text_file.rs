@@ -33,10 +33,6 @@ pub enum TextError {
 /// Reads the file at `path` as text without a byte-order mark, with `\n` at each line end.
 ///
 /// A file larger than `len_max` bytes is refused before its contents are read.
-///
-/// # Errors
-///
-/// [`TextError`].
 pub fn read(path: &Path, len_max: u64) -> Result<String, TextError> {
     let too_large = TextError::TooLarge { max: len_max };
     let path = expand_home(path);
@@ -73,10 +69,6 @@ pub fn expand_home(path: &Path) -> PathBuf {
 }
 
 /// Decodes bytes that were already read, with the same result as [`read`].
-///
-/// # Errors
-///
-/// [`TextError::NotUtf8`].
 pub fn decode(bytes: Vec<u8>) -> Result<String, TextError> {
     // Keys are read through here, too, so every copy but the result is wiped. Two bytes of UTF-16 become at most three of
     // UTF-8, so the text is never reallocated, which would leave a copy behind.

@@ -84,10 +84,6 @@ fn read_own_files(client: &NodeClient) -> Vec<Keyring> {
 }
 
 /// Prints the fingerprints of the node's keys.
-///
-/// # Errors
-///
-/// [`OperateError`].
 pub fn list_keys(
     addr: &SeedAddr,
     format: MembersFormat,

@@ -85,10 +85,6 @@ impl FromStr for Part {
 
 impl Part {
     /// Runs the helper process for a command.
-    ///
-    /// # Errors
-    ///
-    /// [`LockError`]
     pub(crate) fn run(&self, client: &Client, command: &[String]) -> Result<ExitStatus, LockError> {
         let ended = match self {
             Self::Closer(parent, session) => {

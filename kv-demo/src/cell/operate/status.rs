@@ -45,10 +45,6 @@ pub(crate) fn status(
 }
 
 /// Prints the same as [`status`], at once and whatever the health of the cell is.
-///
-/// # Errors
-///
-/// [`OperateError`]
 pub(crate) fn write_status(
     client: &Client,
     format: Format,

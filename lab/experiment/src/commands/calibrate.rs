@@ -41,10 +41,6 @@ pub(crate) struct CalibrateArgs {
 
 impl CalibrateArgs {
     /// Builds the requested graph.
-    ///
-    /// # Errors
-    ///
-    /// [`SourceError`].
     fn graph(&self) -> Result<Graph, SourceError> {
         if self.topology == Source::Rule(Topology::Auto) {
             return Err(SourceError::NoLinks);

@@ -42,10 +42,6 @@ pub struct TopologyArgs {
 
 impl TopologyArgs {
     /// Builds the requested graph.
-    ///
-    /// # Errors
-    ///
-    /// [`SourceError`].
     fn graph(&self) -> Result<Graph, SourceError> {
         self.files.graph(&self.topology, self.dim, self.nodes, self.seed)
     }

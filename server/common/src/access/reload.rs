@@ -46,10 +46,6 @@ pub struct AccessFile {
 
 impl AccessFile {
     /// Loads the file, and starts a thread that watches it.
-    ///
-    /// # Errors
-    ///
-    /// [`AccessFileError`]
     pub fn open(path: &Path, read: ReadText) -> Result<Self, AccessFileError> {
         let watcher = Watcher::new(path, read(path))?;
         let (tokens, is_failing) = (Arc::clone(&watcher.tokens), Arc::clone(&watcher.is_failing));

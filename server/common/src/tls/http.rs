@@ -46,10 +46,6 @@ impl fmt::Debug for HttpTls {
 
 impl HttpTls {
     /// Loads the port's certificate. When the files change, new connections get the new certificate.
-    ///
-    /// # Errors
-    ///
-    /// [`TlsError`]
     pub fn new(files: TlsFiles) -> Result<Self, TlsError> {
         let loaded = LoadedConfig { config: files.read()?, authorities: None };
         Ok(Self { client_ca: None, loaded: Arc::new(Mutex::new(loaded)) })

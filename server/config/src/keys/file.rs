@@ -101,10 +101,6 @@ fn line_suffix(line: Option<usize>) -> String {
 
 impl KeyFile {
     /// Opens the file at `path` and returns its keyring, with warnings for the operator.
-    ///
-    /// # Errors
-    ///
-    /// [`KeyFileError`].
     pub fn open(path: &Path) -> Result<(Self, Keyring, Vec<String>), KeyFileError> {
         if path.as_os_str() == "-" {
             return Err(KeyFileError::StandardInput);

@@ -197,10 +197,6 @@ pub enum KeyChangeError {
 
 impl KeyChange {
     /// Applies the change. Returns the new keyring and the fingerprint of the affected key.
-    ///
-    /// # Errors
-    ///
-    /// [`KeyChangeError`].
     pub fn apply(self, ring: &Keyring) -> Result<(Keyring, Fingerprint), KeyChangeError> {
         let mut ring = ring.clone();
         let (key, done) = match self {

@@ -30,10 +30,6 @@ pub(crate) enum LeaderError {
 }
 
 /// Returns the leader for a query.
-///
-/// # Errors
-///
-/// [`LeaderError`].
 pub(super) fn find_leader(
     node: &Node,
     now: Instant,

@@ -157,10 +157,6 @@ impl Evidence {
     ///
     /// Only the client has the cell's token, so a node cannot ask the cell itself. The value is empty, or a JSON object
     /// with the `Servers` of Raft's configuration or the `Error` of that request, and the response `Redis`.
-    ///
-    /// # Errors
-    ///
-    /// [`CellEvidenceError`].
     pub fn add_cell(&mut self, text: &str) -> Result<(), CellEvidenceError> {
         if text.is_empty() {
             return Ok(());

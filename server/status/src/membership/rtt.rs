@@ -24,10 +24,6 @@ pub enum RttError {
 }
 
 /// Returns the round-trip time between two members. `from` defaults to this node.
-///
-/// # Errors
-///
-/// [`RttError`].
 pub fn round_trip(node: &Node, from: Option<&str>, to: &str) -> Result<RttView, RttError> {
     let find = |name: &str| {
         let found = node.members().find(|member| names::is_called(member.name, name));
