@@ -12,9 +12,6 @@ use crate::membership::address_warnings::ALONE_FIX;
 use crate::membership::problems::Problem;
 use crate::port_diagnosis::NO_GOSSIP;
 
-/// The finding about a node that has nobody to ask.
-const NO_SEEDS: &str = "the node is alone and has no seeds";
-
 /// Length of the IP and UDP headers of a datagram, in bytes.
 const HEADERS_LEN: u64 = 48;
 /// Maximum length of a datagram's payload in bytes, unless configured otherwise.
@@ -202,8 +199,7 @@ fn seed_finding(evidence: &Evidence, silent: &[&str]) -> Option<Problem> {
         return None;
     }
     if evidence.view.seeds_waiting == 0 {
-        // A cell of one server is complete, and a server that waits for others has a finding of its own.
-        if evidence.is_server || still_alone_finding(evidence).is_some() {
+        if !is_alone_without_seeds(evidence) {
             return None;
         }
         let fix = if own_addr(&evidence.view).is_some_and(|own| own.parse().is_ok_and(is_loopback))
@@ -213,7 +209,7 @@ fn seed_finding(evidence: &Evidence, silent: &[&str]) -> Option<Problem> {
         } else {
             "if there are other members, join one: kv-demo join HOST:PORT"
         };
-        return Some(Problem::new(NO_SEEDS, fix));
+        return Some(Problem::new("the node is alone and has no seeds", fix));
     }
     let what = last.map_or_else(
         || "no seed has answered yet".to_owned(),
@@ -327,13 +323,21 @@ pub(super) fn unmet_note(evidence: &Evidence) -> Option<Problem> {
     ))
 }
 
+/// Returns whether a node has never had other members, and has nobody to ask for them.
+fn is_alone_without_seeds(evidence: &Evidence) -> bool {
+    let view = &evidence.view;
+    let is_alone = view.live <= 1 && view.seeds_waiting == 0 && silent_members(view).is_empty();
+    // A cell of one server is complete, and a member that waits for others has a finding of its own.
+    is_alone && !evidence.is_server && still_alone_finding(evidence).is_none()
+}
+
 /// Names `--advertise` where the rules for a guessed address may have chosen wrongly. This is only a note, because a seed may
 /// simply be down, and a cluster may well use a second network.
-pub(super) fn address_note(evidence: &Evidence, found: &[Problem]) -> Option<Problem> {
+pub(super) fn address_note(evidence: &Evidence) -> Option<Problem> {
     let own = own_addr(&evidence.view)?;
     // A seed that has turned out to be the member itself does not count.
-    let has_seeds = !found.iter().any(|finding| finding.what == NO_SEEDS);
-    let doubt = if has_seeds && evidence.figure("guessed_address_alone") > 0 {
+    let doubt = if !is_alone_without_seeds(evidence) && evidence.figure("guessed_address_alone") > 0
+    {
         "and is alone although it has seeds"
     } else if evidence.figure("guessed_address_not_default") > 0 {
         "which is not the default address of its host"
