@@ -430,7 +430,10 @@ mod tests {
             assert_eq!(parse_text(&text).unwrap_err().to_string(), message);
         }
         let error = parse("stem", &b"ok\n\xff\n"[..]).unwrap_err().to_string();
-        assert_eq!(error, "line 2: not UTF-8, as every trace is: remove the file");
+        assert_eq!(
+            error,
+            "line 2: not UTF-8 with line feeds, as every trace is: save the file in that form, or remove it"
+        );
     }
 
     #[test]

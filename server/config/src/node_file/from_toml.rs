@@ -440,7 +440,7 @@ bind = "0.0.0.0:1"
             ("```toml\n[nodes.N]", "line 1: not a usable TOML file"),
             ("[nodes.N]\nbind =\u{a0}\"[::1]:1\"", "line 2: not a usable TOML file"),
             ("[nodes.N]\nbind = \u{201c}[::1]:1\u{201d}", "line 2: not a usable TOML file"),
-            ("[nodes.N]\njoin = [\u{a0}\n\"a:1\"]", "line 2: not a usable TOML file"),
+            ("[nodes.N]\njoin = [\u{a0}\n\"a:1\"]", "line 3: not a usable TOML file"),
             ("# a\u{a0}b\nbind = ", "line 2: not a usable TOML file: string values must"),
             (
                 "[nodes.N]\njoin = 1",
