@@ -402,6 +402,26 @@ fn clocks_run_apart_and_timers_follow_them() {
 }
 
 #[test]
+fn wall_clocks_are_skewed_survive_a_restart_and_can_jump_back() {
+    let mut world = World::<Inbox, Log>::watched(5, Network::default(), Log::default());
+    let spawn = |index, clock| Spawn { clock, ..Spawn::numbered(index, params(lively())) };
+    world.spawn(spawn(A, Clock::default()), Inbox::default());
+    world.spawn(spawn(B, Clock::new(100 * SECOND, 100_000)), Inbox::default());
+    let since_start = |world: &mut World<Inbox, Log>| {
+        [A, B].map(|index| world.call(id(index), |ctl, _| ctl.unix_time()) - 1_800_000_000 * SECOND)
+    };
+    assert_eq!(since_start(&mut world), [Duration::ZERO, 100 * SECOND]);
+
+    let inbox = world.crash(id(B)).unwrap();
+    world.run_for(10 * SECOND);
+    world.restart(id(B), params(lively()), inbox);
+    assert_eq!(since_start(&mut world), [10 * SECOND, 111 * SECOND]);
+
+    world.set_clock(id(B), Clock::default());
+    assert_eq!(since_start(&mut world), [10 * SECOND, 10 * SECOND]);
+}
+
+#[test]
 fn reads_of_any_size_make_the_same_message() {
     for piece_max in [1, 2, 7, 1_000] {
         let streams = Streams { piece_max, ..Streams::default() };
