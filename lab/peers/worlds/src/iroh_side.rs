@@ -26,9 +26,7 @@ use iroh_gossip::proto::{
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use rumormill::Instant;
-use rumormill_sim::Ratio;
-use rumormill_sim::HEADERS_LEN;
-use rumormill_sim::{Chance, Network, chance::Part};
+use rumormill_sim::{Chance, HEADERS_LEN, Network, Part, Ratio};
 
 use crate::links::LosslessLink;
 use crate::plan::{self, Plan};

@@ -8,8 +8,7 @@ use std::rc::Rc;
 use rumormill::{
     BroadcastError, Channel, Config, Datagram, Event, EventKind, Instant, Mode, Params, ShortId,
 };
-use rumormill_sim::HEADERS_LEN;
-use rumormill_sim::{App, Ctl, ProcessId, Spawn, World};
+use rumormill_sim::{App, Ctl, HEADERS_LEN, ProcessId, Spawn, World};
 
 use crate::plan::{self, Plan};
 use crate::run::Side;

@@ -6,8 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use rumormill_sim::Ratio;
-use rumormill_sim::{Latency, Network, regions};
+use rumormill_sim::{Latency, Network, Ratio, regions};
 use serde::Serialize;
 
 use crate::links::Links;
