@@ -287,7 +287,7 @@ mod tests {
                 outgoing.push(receiver.local_addr().unwrap(), datagram, false);
             }
             outgoing.flush(&SockRef::from(&sender), Instant::ZERO, |outcome| {
-                assert_eq!(outcome, SendOutcome::Sent)
+                assert_eq!(outcome, SendOutcome::Sent);
             });
             for datagram in &datagrams {
                 let received = incoming.pop(|buffer| {
