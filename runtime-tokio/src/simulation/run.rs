@@ -2,8 +2,11 @@
 
 use std::env::{self, VarError};
 use std::error::Error;
+use std::fs::File;
+use std::io::Write as _;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::{Arc, Once};
+use std::thread;
 
 use tokio::runtime::{Builder, Runtime};
 
@@ -12,11 +15,16 @@ use super::world::{CURRENT, Failure, World};
 
 /// Environment variable that replaces the seeds of all tests by a single seed.
 const SEED_VARIABLE: &str = "RUMORMILL_SEED";
+/// Environment variable with the path of a file, to which each run appends a hash of its traffic.
+const TRACES_VARIABLE: &str = "RUMORMILL_TRACES";
 
 /// Runs a test once for each seed, each time in a new simulated world; see [the module](super) for an example.
 ///
 /// Call it from an ordinary `#[test]`, since each run has a runtime of its own. A run ends when `test` returns, which
 /// stops all members and tasks. If the environment variable `RUMORMILL_SEED` is set, only that seed runs.
+///
+/// If `RUMORMILL_TRACES` names a file, each run appends a line with the test, the seed, and a hash of all packets and their
+/// times. Compare the sorted files of two commits to show that a refactoring has changed nothing on the network.
 ///
 /// # Panics
 ///
@@ -98,10 +106,22 @@ fn run(
     let result = result.unwrap_or_else(|_| Err("the test panicked".to_owned()));
     let failure =
         world.take_panic().or(result.err()).map(|message| world.describe_failure(message));
+    record_trace(&world);
     // Drop the tasks before clearing `CURRENT`, so that their destructors still use the simulated environment.
     drop(runtime);
     CURRENT.set(None);
     failure
+}
+
+fn record_trace(world: &World) {
+    let Some(path) = env::var_os(TRACES_VARIABLE) else { return };
+    let test = thread::current().name().unwrap_or_default().to_owned();
+    // A single write keeps the lines of concurrent tests apart.
+    let line = format!("{test} {} {:016x}\n", world.seed, world.hash_traffic());
+    let file = File::options().create(true).append(true).open(&path);
+    if let Err(error) = file.and_then(|mut file| file.write_all(line.as_bytes())) {
+        panic!("{TRACES_VARIABLE} is {path:?}: {error}. Name a file that can be written");
+    }
 }
 
 #[allow(unexpected_cfgs, reason = "the user may set `tokio_unstable`")]

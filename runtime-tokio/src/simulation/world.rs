@@ -217,6 +217,11 @@ impl World {
         Failure { message, at: self.start.elapsed(), traffic: lock(&self.state).traffic.finish() }
     }
 
+    /// Returns the hash of all packets so far.
+    pub(super) fn hash_traffic(&self) -> u64 {
+        lock(&self.state).traffic.finish()
+    }
+
     /// Adds a packet and its time to the hash by which two runs are compared.
     pub(super) fn record_traffic(&self, packet: impl Hash) {
         (self.start.elapsed(), packet).hash(&mut lock(&self.state).traffic);
