@@ -60,6 +60,23 @@ pub enum ParticipationError {
 
 rumormill::debug_as_message!(ParticipationError);
 
+/// Converts the error of the protocols to the one that this crate's methods document.
+pub(crate) fn convert_error(error: rumormill_cluster::ParticipationError) -> io::Error {
+    use rumormill_cluster::ParticipationError as Reason;
+    match error {
+        Reason::NameTooLong { len, max } => ParticipationError::NameTooLong { len, max }.into(),
+        Reason::AlreadyTakesPart => ParticipationError::AlreadyTakesPart.into(),
+        Reason::LeftGroup => ParticipationError::LeftGroup.into(),
+        Reason::Meta(error) => io::Error::other(error),
+        Reason::MapIsOpen => io::Error::new(
+            io::ErrorKind::AlreadyExists,
+            "the map is already open: restore it before the first call of `map`",
+        ),
+        Reason::Snapshot(error) => io::Error::new(io::ErrorKind::InvalidData, error.to_string()),
+        other => io::Error::other(other),
+    }
+}
+
 impl From<ParticipationError> for io::Error {
     fn from(error: ParticipationError) -> Self {
         let kind = match &error {

@@ -15,8 +15,8 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::task::{self, JoinSet};
 use tokio::time::{self, Instant};
 
+use crate::RequestError;
 use crate::cluster::Cluster;
-use crate::request::RequestError;
 
 /// Default number of a query's requests in flight. Each needs a stream, so this leaves most streams to other work.
 const CONCURRENCY: usize = 32;

@@ -45,11 +45,11 @@ impl State {
 impl Shared {
     /// Passes an event of a stream to the node. A failed stream is removed.
     fn handle_stream_input(&self, stream: StreamId, input: StreamInput<'_>) {
-        self.call(|state, now| {
+        self.call(|state, time| {
             if matches!(input, StreamInput::Failed) {
                 state.streams.remove(&stream);
             }
-            state.guess.handle_stream(&mut state.node, now, stream, input);
+            state.guess.handle_stream(&mut state.node, time.now, stream, input);
         });
     }
 }
@@ -83,8 +83,8 @@ pub(crate) fn disable_nagle(tcp: &TcpStream) {
 /// Serves a stream that another member has opened. Closes the stream at once if the node has the maximum number
 /// already.
 pub(crate) fn accept_stream<S: Stream>(shared: &Arc<Shared>, from: SocketAddr, io: S) {
-    let accepted = shared.call(|state, now| {
-        let stream = state.node.handle_accept(now, from)?;
+    let accepted = shared.call(|state, time| {
+        let stream = state.node.handle_accept(time.now, from)?;
         Some((stream, state.open(stream)))
     });
     if let Some((stream, chunks)) = accepted {

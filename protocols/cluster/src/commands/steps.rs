@@ -1,0 +1,82 @@
+//! The single steps of a join and of a leave, for a runtime that still sequences them in its own tasks.
+#![allow(missing_docs, reason = "each method forwards to the step of the same name")]
+
+use core::net::SocketAddr;
+use std::sync::Arc;
+
+use rumormill::{Instant, Node};
+
+use crate::protocols::Protocols;
+
+impl Protocols {
+    pub fn lease_seed(
+        &mut self,
+        node: &mut Node,
+        now: Instant,
+        seed: SocketAddr,
+    ) -> Option<Arc<SocketAddr>> {
+        self.joins.seeds.add(node, now, seed)
+    }
+
+    pub fn on_join(&mut self, node: &Node, now: Instant, has_seeds: bool) {
+        self.machines.maps.on_join(node, now, has_seeds);
+    }
+
+    pub fn reload_maps(&self) {
+        self.machines.maps.reload();
+    }
+
+    pub fn list_maps(&self) -> Vec<String> {
+        self.machines.maps.names().cloned().collect()
+    }
+
+    pub fn finish_loading(&self, node: &Node, now: Instant, map: &str) -> bool {
+        self.machines.maps.finish_loading(node, now, map)
+    }
+
+    pub fn start_draining(&mut self, node: &mut Node, now: Instant) {
+        self.requests.start_draining(node, now);
+        self.machines.maps.await_broadcasts(node, now);
+    }
+
+    pub fn has_busy_handler(&self, node: &Node, now: Instant) -> bool {
+        self.requests.has_busy_handler(node, now)
+    }
+
+    pub fn retire(&mut self, node: &mut Node, now: Instant) {
+        self.machines.retire(node, now);
+    }
+
+    pub fn admit_successors(&self, node: &mut Node, now: Instant) {
+        self.machines.maps.admit_successors(node, now);
+    }
+
+    pub fn are_maps_drained(&self, node: &Node, now: Instant) -> bool {
+        self.machines.maps.is_drained(node, now)
+    }
+
+    pub fn are_requests_drained(&self, node: &Node, now: Instant) -> bool {
+        self.requests.is_drained(node, now)
+    }
+
+    pub fn record_lost_maps(&mut self) {
+        self.losses.maps = Some(self.machines.maps.list_without_heir());
+    }
+
+    pub fn record_lost_groups(&mut self, node: &mut Node) {
+        node.exempt_from_drain(crate::channels::MACHINES);
+        self.losses.groups = Some(self.machines.list_undrained_groups());
+    }
+
+    pub fn record_lost_requests(&mut self, node: &Node, now: Instant) {
+        self.losses.requests = Some(self.requests.count_unsent(node, now));
+    }
+
+    pub fn leave_groups(&mut self, now: Instant) {
+        self.machines.leave_groups(now);
+    }
+
+    pub fn has_draining_group(&self) -> bool {
+        self.machines.has_draining_group()
+    }
+}

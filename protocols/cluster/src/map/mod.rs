@@ -1,0 +1,32 @@
+//! Replicated maps: eventually consistent key-value stores, of which each member keeps a full copy.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `reader` | the public readers of a map, which work on any thread |
+//! | `registry` | the set of a member's maps: opens and loads them, and hands them off before the member leaves |
+//! | `agenda` | the maps that need a turn |
+//! | `state` | the state of one map, which its readers share with the registry |
+//! | `changes` | the queue of changed keys behind a watch |
+//! | `discovery` | the protocol that finds out which members have which maps |
+//! | `completeness` | the decision whether a copy has loaded all values |
+//! | `replication` | one copy of a map, and the messages that keep it in sync |
+//! | `large_writes` | the decision whether a write that exceeds a datagram is broadcast |
+//! | `owned` | the entries that this member owns |
+
+mod agenda;
+mod changes;
+mod completeness;
+mod discovery;
+mod large_writes;
+mod owned;
+mod reader;
+mod registry;
+mod replication;
+mod state;
+#[cfg(test)]
+mod tests;
+
+pub use reader::{MapChanges, MapReader};
+pub(crate) use registry::Registry;
+pub(crate) use replication::{Lifetime, Replication};
+pub use replication::{RestoredMap, TombstoneLimits};
