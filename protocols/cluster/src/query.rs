@@ -126,6 +126,10 @@ impl Queries {
         id
     }
 
+    pub(crate) fn count_unanswered(&self, id: QueryId) -> usize {
+        self.running.get(&id).map_or(0, |query| query.unasked.len() + query.pending)
+    }
+
     pub(crate) fn forget(&mut self, id: QueryId, requests: &mut Exchange) {
         if self.running.remove(&id).is_some() {
             self.asked.retain(|&request, (query, _)| {

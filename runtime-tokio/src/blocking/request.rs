@@ -38,7 +38,6 @@ impl Cluster {
     /// Sends a request to all members that the query selects; see [`rumormill_tokio::Cluster`](crate::Cluster::query).
     #[must_use = "dropping the answers cancels the query"]
     pub fn query(&self, query: Query) -> Answers {
-        let _context = self.runtime.enter();
         Answers { inner: self.inner.query(query), runtime: self.runtime.clone() }
     }
 

@@ -5,12 +5,17 @@ use std::sync::{Arc, Weak, mpsc};
 use std::task::Waker;
 
 use bytes::Bytes;
-use rumormill::{Channel, Node};
+use rumormill::{Channel, Node, NodeName};
 use rumormill_cluster::{
-    ProtocolEvent, Protocols, Record, RequestError, RequestId, RotateError, SaveTicket, Time,
+    ProtocolEvent, Protocols, QueryId, Record, RequestError, RequestId, RotateError, SaveTicket,
+    Time,
 };
 use rumormill_group::election::Leadership;
+use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::oneshot;
+
+/// A recipient of a query, with its answer or failure.
+pub(crate) type QueryAnswer = (NodeName, Result<Bytes, RequestError>);
 
 /// Something whose last handle the application has dropped.
 #[derive(Debug)]
@@ -18,6 +23,7 @@ pub(crate) enum Release {
     Election(String),
     Group(String),
     Keys,
+    Query(QueryId),
 }
 
 /// Guard that reports a [`Release`] when it is dropped. It takes no lock, so a handle can be dropped anywhere.
@@ -50,6 +56,8 @@ pub(crate) struct ElectionWaiter {
 #[derive(Debug)]
 pub(crate) struct Waiters {
     pub(crate) requests: BTreeMap<RequestId, oneshot::Sender<Result<Bytes, RequestError>>>,
+    /// The queues need no limit, because each recipient has one outcome.
+    pub(crate) queries: BTreeMap<QueryId, UnboundedSender<QueryAnswer>>,
     /// The tasks that wait for a request to serve.
     pub(crate) servers: BTreeMap<Channel, Waker>,
     pub(crate) elections: BTreeMap<String, ElectionWaiter>,
@@ -62,6 +70,7 @@ impl Waiters {
     pub(super) fn new() -> Self {
         Self {
             requests: BTreeMap::new(),
+            queries: BTreeMap::new(),
             servers: BTreeMap::new(),
             elections: BTreeMap::new(),
             key_storage: None,
@@ -74,7 +83,7 @@ impl Waiters {
         ReleaseGuard(Some(release), self.releases.0.clone())
     }
 
-    /// Ends the participations whose handles were dropped.
+    /// Ends the participations and calls whose handles were dropped.
     pub(crate) fn apply_releases(&mut self, protocols: &mut Protocols, node: &Node, time: Time) {
         while let Ok(release) = self.releases.1.try_recv() {
             match release {
@@ -83,6 +92,10 @@ impl Waiters {
                     self.elections.remove(&name);
                 }
                 Release::Group(name) => protocols.leave_group(time, &name),
+                Release::Query(id) => {
+                    protocols.forget_query(id);
+                    self.queries.remove(&id);
+                }
                 Release::Keys => {
                     protocols.refuse_keys(node, time);
                     // The failure of the old handle's rotation must not reach the caller of a new handle.
@@ -111,6 +124,9 @@ impl Waiters {
         match event {
             ProtocolEvent::Answered { id, result } => {
                 let _ = self.requests.remove(&id).map(|caller| caller.send(result));
+            }
+            ProtocolEvent::QueryAnswered { id, member, result } => {
+                let _ = self.queries.get(&id).map(|caller| caller.send((member, result)));
             }
             ProtocolEvent::Rotated(result) => {
                 let _ = self.rotation.take().map(|caller| caller.send(result));

@@ -101,6 +101,12 @@ impl Protocols {
         id
     }
 
+    /// Returns the number of a query's recipients that have neither answered nor failed yet.
+    #[must_use]
+    pub fn count_unanswered(&self, id: QueryId) -> usize {
+        self.queries.count_unanswered(id)
+    }
+
     /// Ends a query that has enough answers. No further member is asked, but sent requests may still run.
     pub fn forget_query(&mut self, id: QueryId) {
         self.route_answers();
