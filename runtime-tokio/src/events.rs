@@ -202,11 +202,6 @@ impl EventQueues {
         Events(Arc::clone(&self.resumable).subscribe(String::new(), || self.add_queue()))
     }
 
-    /// Creates an internal subscription. It never resumes a dropped one, so it sees only future events.
-    pub(crate) fn add(&mut self) -> Events {
-        Events(Subscriptions::new(Duration::ZERO).subscribe(String::new(), || self.add_queue()))
-    }
-
     fn add_queue(&mut self) -> Arc<Mutex<Queue>> {
         let queue = Arc::new(Mutex::new(Queue { has_ended: self.has_ended, ..Queue::default() }));
         self.queues.retain(|listener| listener.strong_count() > 0);
@@ -268,7 +263,7 @@ mod tests {
     #[tokio::test]
     async fn the_oldest_events_are_dropped_beyond_the_limit_in_bytes() {
         let mut listeners = EventQueues::default();
-        let mut slow = listeners.add();
+        let mut slow = listeners.subscribe();
         let bytes = vec![0; EVENT_BYTES_MAX / 2];
         for number in 0..4 {
             let from = ([127, 0, 0, 1], 1).into();
@@ -287,7 +282,7 @@ mod tests {
     #[tokio::test]
     async fn a_slow_reader_gets_a_resync_before_the_remaining_events() {
         let mut listeners = EventQueues::default();
-        let (mut slow, mut quick) = (listeners.add(), listeners.add());
+        let (mut slow, mut quick) = (listeners.subscribe(), listeners.subscribe());
         let sent = EVENTS_MAX as u64 + 3;
         for number in 0..sent {
             listeners.push(&event(number));
@@ -301,6 +296,9 @@ mod tests {
             assert_eq!(slow.next().await.map(|event| event.number), Some(number));
         }
         assert!(slow.next().await.is_none() && quick.next().await.is_none());
-        assert!(listeners.add().next().await.is_none(), "a subscription after the end is empty");
+        assert!(
+            listeners.subscribe().next().await.is_none(),
+            "a subscription after the end is empty"
+        );
     }
 }

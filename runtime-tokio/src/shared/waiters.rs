@@ -7,8 +7,8 @@ use std::task::Waker;
 use bytes::Bytes;
 use rumormill::{Channel, Node, NodeName};
 use rumormill_cluster::{
-    ProtocolEvent, Protocols, QueryId, Record, RequestError, RequestId, RotateError, SaveTicket,
-    Time,
+    JoinError, JoinId, ProtocolEvent, Protocols, QueryId, Record, RequestError, RequestId,
+    RotateError, SaveTicket, Time,
 };
 use rumormill_group::election::Leadership;
 use tokio::sync::mpsc::UnboundedSender;
@@ -24,6 +24,7 @@ pub(crate) enum Release {
     Group(String),
     Keys,
     Query(QueryId),
+    Join(JoinId),
 }
 
 /// Guard that reports a [`Release`] when it is dropped. It takes no lock, so a handle can be dropped anywhere.
@@ -55,6 +56,7 @@ pub(crate) struct ElectionWaiter {
 
 #[derive(Debug)]
 pub(crate) struct Waiters {
+    pub(crate) joins: BTreeMap<JoinId, oneshot::Sender<Result<(), JoinError>>>,
     pub(crate) requests: BTreeMap<RequestId, oneshot::Sender<Result<Bytes, RequestError>>>,
     /// The queues need no limit, because each recipient has one outcome.
     pub(crate) queries: BTreeMap<QueryId, UnboundedSender<QueryAnswer>>,
@@ -69,6 +71,7 @@ pub(crate) struct Waiters {
 impl Waiters {
     pub(super) fn new() -> Self {
         Self {
+            joins: BTreeMap::new(),
             requests: BTreeMap::new(),
             queries: BTreeMap::new(),
             servers: BTreeMap::new(),
@@ -95,6 +98,10 @@ impl Waiters {
                 Release::Query(id) => {
                     protocols.forget_query(id);
                     self.queries.remove(&id);
+                }
+                Release::Join(id) => {
+                    protocols.forget_join(id);
+                    self.joins.remove(&id);
                 }
                 Release::Keys => {
                     protocols.refuse_keys(node, time);
@@ -127,6 +134,9 @@ impl Waiters {
             }
             ProtocolEvent::QueryAnswered { id, member, result } => {
                 let _ = self.queries.get(&id).map(|caller| caller.send((member, result)));
+            }
+            ProtocolEvent::JoinEnded { id, result } => {
+                let _ = self.joins.remove(&id).map(|caller| caller.send(result));
             }
             ProtocolEvent::Rotated(result) => {
                 let _ = self.rotation.take().map(|caller| caller.send(result));

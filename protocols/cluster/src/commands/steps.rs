@@ -1,39 +1,11 @@
-//! The single steps of a join and of a leave, for a runtime that still sequences them in its own tasks.
+//! The single steps of a leave, for a runtime that still sequences them in its own tasks.
 #![allow(missing_docs, reason = "each method forwards to the step of the same name")]
-
-use core::net::SocketAddr;
-use std::sync::Arc;
 
 use rumormill::{Instant, Node};
 
 use crate::protocols::Protocols;
 
 impl Protocols {
-    pub fn lease_seed(
-        &mut self,
-        node: &mut Node,
-        now: Instant,
-        seed: SocketAddr,
-    ) -> Option<Arc<SocketAddr>> {
-        self.joins.seeds.add(node, now, seed)
-    }
-
-    pub fn on_join(&mut self, node: &Node, now: Instant, has_seeds: bool) {
-        self.machines.maps.on_join(node, now, has_seeds);
-    }
-
-    pub fn reload_maps(&self) {
-        self.machines.maps.reload();
-    }
-
-    pub fn list_maps(&self) -> Vec<String> {
-        self.machines.maps.names().cloned().collect()
-    }
-
-    pub fn finish_loading(&self, node: &Node, now: Instant, map: &str) -> bool {
-        self.machines.maps.finish_loading(node, now, map)
-    }
-
     pub fn start_draining(&mut self, node: &mut Node, now: Instant) {
         self.requests.start_draining(node, now);
         self.machines.maps.await_broadcasts(node, now);
