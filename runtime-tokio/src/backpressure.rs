@@ -80,7 +80,7 @@ struct BroadcastCall<'a> {
 impl BroadcastCall<'_> {
     fn poll(&mut self, cx: &Context<'_>) -> Poll<Result<RumorId, BroadcastError>> {
         let mut state = self.shared.lock();
-        if state.is_leaving || state.listeners.has_ended() {
+        if state.protocols.is_closed() {
             return Poll::Ready(Err(BroadcastError::Left));
         }
         if self.ticket.is_none() {

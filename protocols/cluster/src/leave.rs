@@ -46,9 +46,9 @@ enum Stage {
 /// The work that each layer has given up. A field is `None` until its layer has finished draining.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Losses {
-    pub(crate) maps: Option<Vec<String>>,
-    pub(crate) groups: Option<Vec<String>>,
-    pub(crate) requests: Option<u64>,
+    maps: Option<Vec<String>>,
+    groups: Option<Vec<String>>,
+    requests: Option<u64>,
 }
 
 impl Losses {

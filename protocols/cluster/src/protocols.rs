@@ -6,7 +6,7 @@ use rumormill::{Event, EventKind, Instant, Node, Output};
 
 use crate::event::{Outcomes, ProtocolEvent};
 use crate::join::Joins;
-use crate::leave::{Layers, Leave, Losses};
+use crate::leave::{Layers, Leave};
 use crate::machines::Machines;
 use crate::query::Queries;
 use crate::request::Exchange;
@@ -21,7 +21,6 @@ pub struct Protocols {
     pub(crate) machines: Machines,
     pub(crate) joins: Joins,
     pub(crate) leave: Option<Leave>,
-    pub(crate) losses: Losses,
     pub(crate) outcomes: Outcomes,
     /// Time of the latest input for which no turn has found all work done.
     input_at: Option<Instant>,
@@ -40,7 +39,6 @@ impl Protocols {
             machines: Machines::default(),
             joins: Joins::default(),
             leave: None,
-            losses: Losses::default(),
             outcomes: Outcomes::new(),
             input_at: None,
             has_stopped: false,
@@ -211,7 +209,7 @@ impl Protocols {
     ///
     /// [`LeaveError`](crate::LeaveError), which lists the work that the member has given up.
     pub fn check_leave(&self, node: &Node, time: Time) -> Result<(), crate::LeaveError> {
-        let losses = self.leave.as_ref().map_or(&self.losses, Leave::losses).clone();
+        let losses = self.leave.as_ref().map(Leave::losses).cloned().unwrap_or_default();
         losses.check(node, time.now, &self.requests, &self.machines)
     }
 }

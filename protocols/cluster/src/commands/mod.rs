@@ -4,4 +4,3 @@ mod machines;
 mod maps;
 mod membership;
 mod requests;
-mod steps;
