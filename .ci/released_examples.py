@@ -38,6 +38,7 @@ nix = { version = "0.31", features = ["poll"] }
 tokio = { version = "1", features = ["io-std", "io-util", "macros", "rt-multi-thread", "signal", "time"] }
 kv-store = { package = "rumormill-store", path = <rumormill-store> }
 rumormill = { path = <rumormill> }
+rumormill-cluster = { path = <rumormill-cluster> }
 rumormill-coord = { path = <rumormill-coord> }
 rumormill-group = { path = <rumormill-group> }
 rumormill-lock = { path = <rumormill-lock> }

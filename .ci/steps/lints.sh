@@ -55,12 +55,13 @@ step_workflow() {
     "$prefix/bin/actionlint" .github/workflows/*.yml
 }
 
-# The core and the groups use no clock, socket, thread, file or ambient randomness.
+# The core and the protocols above it use no clock, socket, thread, file or ambient randomness.
 step_sans_io() {
-    local groups
+    local groups cluster
     groups=$(package_field rumormill-group folder)
+    cluster=$(package_field rumormill-cluster folder)
     grep -rnE 'Instant::now|SystemTime|std::(net|thread|time|io|fs|env)|println!|thread_rng|rand::' core/src "$groups/src" \
-        >"$OUT/impure" || [ $? = 1 ]
+        "$cluster/src" >"$OUT/impure" || [ $? = 1 ]
     if grep -vE '^[^:]+:[0-9]+:\s*//|^core/src/time/std_clock.rs:[0-9]+:use std::time::Instant as StdInstant;$' "$OUT/impure"; then
         fail "the core must not use these: let a runtime pass in what they give"
     fi

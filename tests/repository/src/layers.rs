@@ -106,6 +106,15 @@ fn settings_need_neither_the_http_server_nor_the_database() {
     }
 }
 
+#[test]
+fn the_protocols_need_no_runtime_and_no_socket() {
+    let (of_protocols, of_tokio) = (reachable_crates("rumormill-cluster"), reachable_crates("rumormill-tokio"));
+    for name in ["tokio", "socket2", "getrandom", "rumormill-net"] {
+        assert!(of_tokio.contains(name), "rumormill-tokio no longer uses {name}: update this list");
+        assert!(!of_protocols.contains(name), "rumormill-cluster depends on {name}");
+    }
+}
+
 /// The README's first command builds the lab, so a newcomer waits for everything that the lab depends on.
 #[test]
 fn the_lab_needs_no_server() {

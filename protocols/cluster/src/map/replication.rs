@@ -260,7 +260,7 @@ impl Replication {
         let (store, now, bytes) = (self.replica.store_mut(), time.into(), key.as_bytes());
         store.pass_time(now);
         // The additions would disappear with the entry's owner.
-        if store.ephemeral_writer(bytes).is_some() {
+        if store.is_ephemeral(bytes) {
             return Err(MapError::NotACounter);
         }
         let sum = match store.add(now, bytes, amount) {

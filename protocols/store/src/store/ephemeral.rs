@@ -21,6 +21,12 @@ impl Store {
         Some(&self.origins.get(self.table.ephemeral_writer(id)?).origin)
     }
 
+    /// Returns whether a key has an ephemeral value, even one that is hidden because its writer is absent.
+    #[must_use]
+    pub fn is_ephemeral(&self, key: &[u8]) -> bool {
+        self.table.find(key).and_then(|id| self.table.ephemeral_writer(id)).is_some()
+    }
+
     /// Returns whether another writer has set the key's last value, even if that value is deleted, expired or hidden.
     #[must_use]
     pub fn was_set_by_other(&self, key: &[u8]) -> bool {

@@ -1,0 +1,6 @@
+//! The protocols among members in the simulator, without any other runtime.
+
+mod machines;
+mod maps;
+mod members;
+mod requests;
