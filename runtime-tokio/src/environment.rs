@@ -48,10 +48,20 @@ pub(crate) fn entropy<const N: usize>() -> io::Result<[u8; N]> {
     rumormill_net::entropy()
 }
 
-/// Time since the Unix epoch.
-pub(crate) fn wall_clock() -> Duration {
-    return_if_simulated!(|world| world.wall_clock());
-    rumormill_net::wall_clock()
+/// The wall clock of the host on which a member runs.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WallClock {
+    /// Address of the member, by which a simulation finds the host.
+    #[cfg_attr(not(feature = "simulation"), allow(dead_code, reason = "there is one real clock"))]
+    pub(crate) member: SocketAddr,
+}
+
+impl WallClock {
+    /// Time since the Unix epoch.
+    pub(crate) fn read(self) -> Duration {
+        return_if_simulated!(|world| world.wall_clock_at(self.member));
+        rumormill_net::wall_clock()
+    }
 }
 
 /// Starts the clock that measures how long the machine is suspended. A simulated machine has none.

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures_core::Stream;
 use rumormill_cluster::{MapChanges, MapError, MapReader, ParticipationError, RestoredMap};
 
-use crate::environment::{entropy, wall_clock};
+use crate::environment::entropy;
 use crate::participation::convert_error;
 use crate::shared::Shared;
 use crate::subscription::{Subscription, Subscriptions};
@@ -21,8 +21,8 @@ use crate::subscription::{Subscription, Subscriptions};
 ///
 /// Reads and writes are local and never wait for another member. A write reaches the other members about as fast as a
 /// broadcast, or after a partition has healed. **The last write wins**: if two members write a key concurrently, all
-/// members keep the value with the later timestamp. So a map suits flags, settings and routes, but not counters or
-/// locks.
+/// members keep the value with the later timestamp. So a map suits flags, settings and routes, but not locks. To count,
+/// use [`add`](Self::add).
 ///
 /// A write is not broadcast if its value exceeds about 1 KiB, or if the network is congested. The other members then
 /// fetch the value from this member's copy. So they may skip intermediate values of a key, and may see writes to
@@ -76,12 +76,12 @@ impl Map {
         }
         .map_err(convert_error)?;
         shared.wait_for(|state| state.protocols.is_map_loaded(name).then_some(())).await;
-        let mut state = shared.lock();
+        let (mut state, wall_clock) = (shared.lock(), shared.wall_clock);
         let reader = state.protocols.share(name).expect("a map is never closed");
         Ok(Self {
             shared: Arc::clone(shared),
             name: name.into(),
-            reader: reader.with_wall_clock(wall_clock),
+            reader: reader.with_wall_clock(move || wall_clock.read()),
             watches: state.map_watches.source_of(name),
         })
     }
@@ -191,6 +191,43 @@ impl Map {
         let value = value.as_ref();
         self.shared
             .call(|state, time| state.protocols.set_owned_if_changed(time, &self.name, key, value))
+    }
+
+    /// Adds to a counter, and returns the sum as this member knows it. A missing key counts as 0.
+    ///
+    /// Unlike values from [`set`](Self::set), concurrent additions all count, also across a partition. They stay when their
+    /// member fails or leaves. [`get`](Self::get) returns the sum as decimal text, and `set` replaces it.
+    ///
+    /// The sum lacks the additions that are still on their way. So several members that enforce a limit with it can together
+    /// exceed the limit by that much.
+    ///
+    /// # Errors
+    ///
+    /// [`MapError`]; nothing changed. The key must not hold an owned entry, or a value other than a whole number of 64 bits.
+    #[doc(alias("increment", "counter"))]
+    pub fn add(&self, key: &str, amount: i64) -> Result<i64, MapError> {
+        self.shared.call(|state, time| state.protocols.add(time, &self.name, key, amount))
+    }
+
+    /// Like [`add`](Self::add), but a counter without a time to live gets this one. Later additions do not extend it.
+    ///
+    /// The counter begins anew at 0 after it has expired. For a rate limit, put the time window into the key:
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # fn admit(cluster: rumormill_tokio::Cluster, calls: rumormill_tokio::Map) -> Result<bool, rumormill_tokio::MapError> {
+    /// let minute = cluster.unix_time().as_secs() / 60;
+    /// let count = calls.add_with_ttl(&format!("ada/{minute}"), 1, Duration::from_secs(120))?;
+    /// Ok(count <= 100)
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Those of [`add`](Self::add).
+    pub fn add_with_ttl(&self, key: &str, amount: i64, ttl: Duration) -> Result<i64, MapError> {
+        self.shared
+            .call(|state, time| state.protocols.add_with_ttl(time, &self.name, key, amount, ttl))
     }
 
     /// Removes a key for all members. Removing a key that does not exist succeeds.

@@ -72,7 +72,8 @@
 //!   when 256 KiB are unread.
 //! - **Disks.** Each host stores the votes of its elections in memory, where they survive a crash. Files that your own
 //!   code writes are real.
-//! - **Clocks.** All hosts have the same time, with a resolution of 1 ms. Computation takes no virtual time.
+//! - **Clocks.** All hosts have the same time, with a resolution of 1 ms, until you [set a wall clock](Simulation::set_unix_time).
+//!   Computation takes no virtual time.
 //!
 //! To restart a host, [crash](Simulation::crash) it or let its member leave, and start a member with the same name.
 //!
@@ -81,7 +82,7 @@
 //! - **A crash runs destructors**, because it drops the host's tasks. A real crash runs none, so a test can miss the
 //!   loss of data that your service saves in `Drop`.
 //! - **Processors and memory are unlimited**, so overload never delays a member. Use [`Simulation::pause`] instead.
-//! - **Clocks** never differ, drift or jump, and **disks** never fail or stall.
+//! - **Clocks** never drift, and **disks** never fail or stall.
 //! - **Streams have no congestion control.** They share a [narrow link](Simulation::set_bandwidth) fairly and keep its
 //!   queue short. Real TCP starts slowly, and then fills the queue so that datagrams are lost.
 //! - **Packets** are never duplicated, corrupted or too long for a link, and there is no NAT.
@@ -96,7 +97,7 @@
 //! | `tokio::select!` without `biased;` | tokio picks among ready branches at random | `biased;` as its first line |
 //! | several tasks that wait on one `tokio::sync::watch` | tokio wakes them in random order | `Notify`, or `broadcast` |
 //! | iterating over a `HashMap` or `HashSet`; `RandomState` | the order differs in each run | `BTreeMap`, `BTreeSet` |
-//! | `std::time::Instant`, `SystemTime` | they show real time | `tokio::time::Instant`, [`Cluster::now`] |
+//! | `std::time::Instant`, `SystemTime` | they show real time | `tokio::time::Instant`, [`Cluster::now`], [`Cluster::unix_time`] |
 //! | random numbers of the system | | a generator that the test seeds with [`Simulation::seed`] |
 //! | threads, `spawn_blocking`, `tokio::fs`, the [`blocking`](crate::blocking) module | they run in real time | tasks |
 //! | [`resolve`](crate::resolve()), host names in [`NodeOptions`] | they ask the real DNS | [`Cluster::join_hosts`]; binding `0.0.0.0` |
@@ -257,6 +258,13 @@ impl Simulation {
     #[track_caller]
     pub fn resume(&self, host: &str) {
         self.0.change_host(host, Host::resume);
+    }
+
+    /// Makes a host's wall clock jump to this time since the Unix epoch, forwards or backwards. The clock runs on from there, also
+    /// across restarts. [`Cluster::unix_time`] reads it, and tokio's clock is not affected.
+    #[track_caller]
+    pub fn set_unix_time(&self, host: &str, unix_time: Duration) {
+        self.0.change_host(host, |host| host.clock_setting = Some((Instant::now(), unix_time)));
     }
 
     /// Ends all faults of the network. Crashed hosts stay down, and paused hosts stay paused.

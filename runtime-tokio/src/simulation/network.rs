@@ -67,7 +67,7 @@ impl World {
         sleep(Duration::from_millis(1)).await;
         let binding = Binding::new(&self, &options)?;
         let addr = binding.0.addr;
-        let seconds = u32::try_from(self.wall_clock().as_secs()).unwrap_or(u32::MAX / 2);
+        let seconds = u32::try_from(self.wall_clock_at(addr).as_secs()).unwrap_or(u32::MAX / 2);
         let identity = Identity {
             name: options.name.map_or_else(|| NodeName::new(addr.to_string()), Ok)?,
             addr,

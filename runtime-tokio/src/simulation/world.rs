@@ -78,6 +78,8 @@ pub(super) struct Host {
     /// The two directions of the host's link. `None` means unlimited bandwidth.
     pub(super) uplink: Option<Link>,
     pub(super) downlink: Option<Link>,
+    /// The time at which the test has last set the wall clock, and the value. `None`: the clock is right.
+    pub(super) clock_setting: Option<(Instant, Duration)>,
     /// The tasks that wait for the end of a pause. `None` while the host runs.
     paused: Option<Vec<Waker>>,
     tasks: Vec<AbortHandle>,
@@ -440,6 +442,14 @@ impl World {
 
     pub(crate) fn wall_clock(&self) -> Duration {
         WALL_CLOCK_AT_START + self.start.elapsed()
+    }
+
+    /// Returns the wall clock of the host that has bound this address last.
+    pub(crate) fn wall_clock_at(&self, member: SocketAddr) -> Duration {
+        let state = lock(&self.state);
+        let setting =
+            state.addresses.get(&member).and_then(|&(host, _)| state.hosts[host].clock_setting);
+        setting.map_or_else(|| self.wall_clock(), |(at, value)| value.saturating_add(at.elapsed()))
     }
 
     pub(crate) fn resolve(&self, seed: &str) -> Result<Vec<SocketAddr>, StartError> {

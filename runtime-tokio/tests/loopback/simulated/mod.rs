@@ -4,6 +4,7 @@ mod absences;
 mod broadcasts;
 mod cache;
 mod classes;
+mod counters;
 mod determinism;
 mod direct;
 mod elections;
