@@ -25,6 +25,7 @@ pub struct NodeOptionsBuilder {
     key_error: Option<KeyError>,
     has_empty_keyring: bool,
     insecure: bool,
+    seed_timeout: Option<Duration>,
 }
 
 impl NodeOptions {
@@ -53,6 +54,7 @@ impl NodeOptions {
             key_error: None,
             has_empty_keyring: false,
             insecure: false,
+            seed_timeout: None,
         }
     }
 }
@@ -116,6 +118,16 @@ impl NodeOptionsBuilder {
     /// keeps strangers away, or to join a cluster that has no key. A member that has a key still uses it.
     pub const fn insecure(mut self) -> Self {
         self.insecure = true;
+        self
+    }
+
+    /// Lets a lone member count as ready, and its maps as complete, once no seed has answered for this long.
+    ///
+    /// By default, the member waits for ever. Set a timeout for the first member of a cluster whose seeds start only after it is
+    /// ready. The price is that a member which is cut off at its start serves empty maps. `rumormill-tokio` applies this setting.
+    /// A program that drives `rumormill-cluster` itself calls `Protocols::set_seed_timeout` instead.
+    pub const fn seed_timeout(mut self, timeout: Duration) -> Self {
+        self.seed_timeout = Some(timeout);
         self
     }
 
@@ -223,6 +235,7 @@ impl NodeOptionsBuilder {
         options.advertise =
             self.advertise.map(|text| resolve_advertise(&text, options.bind)).transpose()?;
         options.insecure = self.insecure;
+        options.seed_timeout = self.seed_timeout;
         Ok(options)
     }
 }

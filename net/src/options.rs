@@ -1,6 +1,7 @@
 //! Settings of a new node.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use rumormill::{Config, ConfigError, Incarnation, NodeName, Params};
 
@@ -36,6 +37,8 @@ pub struct NodeOptions {
     /// Turn offload off on a host that is known to have this defect. The default is `true`, unless the environment variable
     /// `RUMORMILL_UDP_OFFLOAD` is `off`, so that an operator can do that without changing the program.
     pub udp_offload: bool,
+    /// The [`seed_timeout`](crate::NodeOptionsBuilder::seed_timeout) of the builder. `None`: a lone member waits for ever.
+    pub seed_timeout: Option<Duration>,
 }
 
 fn parse_offload(value: &str) -> bool {
@@ -70,6 +73,7 @@ impl NodeOptions {
             incarnation: None,
             insecure: false,
             udp_offload,
+            seed_timeout: None,
         }
     }
 

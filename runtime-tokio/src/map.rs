@@ -295,9 +295,9 @@ impl Map {
     /// A copy is incomplete in these cases, and becomes complete when the missing answers and values arrive:
     ///
     /// - It is still loading.
-    /// - No seed has answered, and this copy has met no other. This case ends after 30 s, because the member may be the
-    ///   first of its cluster: see [`Cluster::awaits_seed`](crate::Cluster::awaits_seed). It does not apply to a copy that
-    ///   had been open for 30 s when the join began.
+    /// - No seed has answered, and this copy has met no other. The first member of a cluster can end this case with a
+    ///   [`seed_timeout`](crate::NodeOptionsBuilder::seed_timeout). It does not apply to a copy that had been open for 30 s
+    ///   when the join began.
     /// - A live member that has maps has not answered, for example because it has not accepted this member's new
     ///   address yet. If that member fails or leaves, the answers of the others suffice, but there must be at least one.
     ///   Only a lone, complete copy that another member has found becomes complete again without any answer, and thus

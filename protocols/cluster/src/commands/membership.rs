@@ -54,9 +54,19 @@ impl Protocols {
     }
 
     /// Returns whether this member has begun to join, and is still alone because no seed has answered.
+    ///
+    /// Its maps are incomplete in that time, except for those that had been open for 30 s when the join began.
     #[must_use]
     pub fn awaits_seed(&self, node: &Node) -> bool {
         self.machines.maps.awaits_seed(node)
+    }
+
+    /// Lets a lone member become [ready](Self::is_ready) once no seed has answered for this long. Call it before you join.
+    ///
+    /// By default, a member waits for ever, and its maps stay incomplete. Set a timeout for the first member of a cluster whose
+    /// seeds start only after it is ready. The price is that a member which is cut off at its start serves empty maps.
+    pub const fn set_seed_timeout(&mut self, timeout: Duration) {
+        self.machines.maps.seed_timeout = Some(timeout);
     }
 
     /// Replaces the application's tags, in place of [`Node::set_tags`]. If a key is repeated, the last value wins.

@@ -14,9 +14,8 @@ use rumormill::{Event, EventKind, Instant};
 
 use super::replication::Holders;
 
-/// Maximum time for which a map waits for a seed. The first member of a cluster may have seeds that are started only
-/// once it is ready, so the wait must end.
-const SEED_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time after which a lone copy counts as established. A member that has met others by then no longer waits for its seeds.
+const SETTLING_TIME: Duration = Duration::from_secs(30);
 
 /// The wait of a lone member for the first answer of a seed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -24,9 +23,12 @@ pub(super) enum SeedWait {
     /// The member has no seeds, or a seed has answered.
     #[default]
     Idle,
-    /// The copies that have met no holder are incomplete until this time.
-    Until(Instant),
-    /// No seed has answered, but the copies no longer wait.
+    /// The wait has begun at this time. The copies that have met no holder are incomplete, even if other members appear.
+    Since(Instant),
+    /// The member is still alone after [`SETTLING_TIME`]. Its copies wait until any member appears, or until the program's
+    /// timeout ends at this time.
+    Alone(Option<Instant>),
+    /// No seed has answered, but the program's timeout has passed, so the copies no longer wait.
     Overdue,
 }
 
@@ -35,16 +37,32 @@ impl SeedWait {
     pub(super) fn begin(&mut self, now: Instant) -> bool {
         let is_new = *self == Self::Idle;
         if is_new {
-            *self = Self::Until(now + SEED_TIMEOUT);
+            *self = Self::Since(now);
         }
         is_new
     }
 
-    pub(super) const fn deadline(self) -> Option<Instant> {
+    pub(super) fn deadline(self, timeout: Option<Duration>) -> Option<Instant> {
         match self {
-            Self::Until(at) => Some(at),
+            Self::Since(start) => Some(start + timeout.unwrap_or(SETTLING_TIME).min(SETTLING_TIME)),
+            Self::Alone(until) => until,
             Self::Idle | Self::Overdue => None,
         }
+    }
+
+    /// Returns the state that follows once the [`deadline`](Self::deadline) has passed.
+    pub(super) fn after_deadline(self, is_alone: bool, timeout: Option<Duration>) -> Self {
+        match self {
+            _ if !is_alone => Self::Idle,
+            Self::Since(start) if timeout.is_none_or(|timeout| timeout > SETTLING_TIME) => {
+                Self::Alone(timeout.map(|timeout| start + timeout))
+            }
+            _ => Self::Overdue,
+        }
+    }
+
+    const fn holds_copies_back(self) -> bool {
+        matches!(self, Self::Since(_) | Self::Alone(_))
     }
 }
 
@@ -87,7 +105,7 @@ impl Completeness {
             stage: Stage::Loading,
             oldest_generation: generation,
             has_met_holder: false,
-            established_at: now + SEED_TIMEOUT,
+            established_at: now + SETTLING_TIME,
             found_at: None,
         }
     }
@@ -152,7 +170,7 @@ impl Completeness {
         // been visited by a newcomer that it cannot reach.
         let has_asked =
             progress.has_silent_member || self.is_unanswered() && self.found_at.is_none();
-        let awaits_seed = !self.has_met_holder && progress.seeds.deadline().is_some();
+        let awaits_seed = !self.has_met_holder && progress.seeds.holds_copies_back();
         self.stage = if has_asked && !progress.has_answer {
             Stage::Unanswered
         } else if progress.has_values && !progress.has_silent_member && !awaits_seed {

@@ -37,6 +37,8 @@ pub(crate) struct Registry {
     loading: BTreeSet<String>,
     tombstones: TombstoneLimits,
     seeds: SeedWait,
+    /// Time after which a lone member stops waiting for a seed. By default it never does.
+    pub(crate) seed_timeout: Option<Duration>,
     large_writes: LargeWrites,
     /// Whether the handoff has started.
     is_leaving: bool,
@@ -48,7 +50,8 @@ impl Registry {
     /// Handles an event of the node. Returns `true` for a message about maps.
     pub(crate) fn on_event(&mut self, node: &mut Node, time: Time, event: &Event) -> bool {
         // A seed that finds us first is never dialled, because it is a member by then.
-        let is_found = self.seeds == SeedWait::Overdue && node.live_members() > 1;
+        let is_found =
+            matches!(self.seeds, SeedWait::Alone(_) | SeedWait::Overdue) && node.live_members() > 1;
         if is_found || matches!(event.fact, EventKind::SeedReached { .. }) {
             self.seeds = SeedWait::Idle;
             self.update_each(|map| map.completeness.on_contact(event));
@@ -115,20 +118,25 @@ impl Registry {
     }
 
     fn check_seeds(&mut self, node: &Node, now: Instant) {
-        if self.seeds.deadline().is_some_and(|at| at <= now) {
-            let is_alone = node.live_members() == 1;
-            self.seeds = if is_alone { SeedWait::Overdue } else { SeedWait::Idle };
-            if is_alone && !self.maps.is_empty() {
-                tracing::warn!(
-                    "no seed has answered, so the maps count as complete without the cluster's values"
-                );
-            }
+        if self.seeds.deadline(self.seed_timeout).is_none_or(|at| at > now) {
+            return;
+        }
+        self.seeds = self.seeds.after_deadline(node.live_members() == 1, self.seed_timeout);
+        match self.seeds {
+            _ if self.maps.is_empty() => {}
+            SeedWait::Overdue => tracing::warn!(
+                "no seed has answered, so the maps count as complete without the cluster's values"
+            ),
+            SeedWait::Alone(None) => tracing::warn!(
+                "no seed has answered, so the maps stay incomplete: start a seed, or set `seed_timeout` if this is the first member"
+            ),
+            _ => {}
         }
     }
 
     pub(crate) fn wake_at(&self) -> Option<Instant> {
         let maps = lock(&self.agenda).wake_at().into_iter();
-        maps.chain(self.discovery.wake_at()).chain(self.seeds.deadline()).min()
+        maps.chain(self.discovery.wake_at()).chain(self.seeds.deadline(self.seed_timeout)).min()
     }
 
     /// Returns the next change of any map.

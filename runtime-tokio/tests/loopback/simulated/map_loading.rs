@@ -97,11 +97,36 @@ fn newcomers_that_have_found_only_each_other_load_again_when_the_cluster_finds_t
     });
 }
 
+async fn start_with_seed_timeout(name: &str, seconds: u32) -> Cluster {
+    let options = rumormill_tokio::NodeOptions::builder(name, "0.0.0.0:7946");
+    Cluster::start(options.seed_timeout(seconds * SECOND).build().unwrap()).await.unwrap()
+}
+
 #[test]
-fn a_first_member_waits_half_a_minute_for_its_seeds_however_often_it_joins() {
-    for seed in ["10.7.0.1:7946", "bob:7946"] {
+fn a_map_stays_incomplete_until_a_seed_answers_or_another_member_appears() {
+    for address in ["10.7.0.1:7946", "10.7.0.2:7946"] {
         simulate(0..1, async |sim| {
             let ada = sim.start("ada").await;
+            let map = ada.map("flags").await?;
+            assert!(ada.join_hosts(["10.7.0.1:7946"]).await.is_err());
+            sleep(10 * MINUTE).await;
+            assert!(ada.awaits_seed() && map.is_incomplete() && !ada.is_ready());
+            assert!(ada.map("later").await?.is_incomplete());
+            let bob = Cluster::start(rumormill_tokio::NodeOptions::quick("bob", address)?).await?;
+            bob.map("flags").await?.set("key", "value")?;
+            bob.join_hosts(["ada:7946"]).await?;
+            sim.wait_until(MINUTE, || ada.is_ready()).await;
+            assert!(!ada.awaits_seed() && !map.is_incomplete() && map.get("key").is_some());
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn a_first_member_waits_until_its_timeout_for_its_seeds_however_often_it_joins() {
+    for (seed, seconds) in [("10.7.0.1:7946", 30), ("bob:7946", 20), ("bob:7946", 45)] {
+        simulate(0..1, async |sim| {
+            let ada = start_with_seed_timeout("ada", seconds).await;
             let map = ada.map("flags").await?;
             let start = Instant::now();
             while start.elapsed() < 15 * SECOND {
@@ -109,7 +134,8 @@ fn a_first_member_waits_half_a_minute_for_its_seeds_however_often_it_joins() {
                 sleep(SECOND).await;
             }
             sim.wait_until(MINUTE, || !map.is_incomplete()).await;
-            assert_eq!((start.elapsed().as_secs(), ada.awaits_seed()), (30, true));
+            assert_eq!((start.elapsed().as_secs(), ada.awaits_seed()), (seconds.into(), true));
+            assert!(ada.is_ready());
             let options = rumormill_tokio::NodeOptions::quick("bob", "10.7.0.1:7946")?;
             let bob = Cluster::start(options).await?;
             bob.join_hosts(["ada:7946"]).await?;
@@ -152,7 +178,7 @@ fn a_lone_holder_that_is_in_service_stays_complete_when_it_joins_an_absent_peer(
 #[test]
 fn a_founder_is_complete_again_when_a_newcomer_that_it_cannot_reach_has_gone() {
     simulate(0..2, async |sim| {
-        let ada = sim.start("ada").await;
+        let ada = start_with_seed_timeout("ada", 30).await;
         let map = ada.map("flags").await?;
         assert!(ada.join(&["10.9.9.9:7946".parse()?]).await.is_err());
         sleep(MINUTE).await;
@@ -173,7 +199,7 @@ fn a_founder_is_complete_again_when_a_newcomer_that_it_cannot_reach_has_gone() {
 #[test]
 fn a_newcomer_that_has_waited_long_for_its_seed_does_not_take_itself_for_the_founder() {
     simulate(0..2, async |sim| {
-        let (ada, bob) = (sim.start("ada").await, sim.start("bob").await);
+        let (ada, bob) = (sim.start("ada").await, start_with_seed_timeout("bob", 30).await);
         ada.map("flags").await?.set("key", "value")?;
         sim.partition(&["bob"]);
         let map = bob.map("flags").await?;
