@@ -3,11 +3,14 @@
 
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 
-use rumormill::{Identity, Instant, Node, NodeName, Params};
+use rumormill::wire::META_LEN_MAX;
+use rumormill::wire::tags::write_tags;
+use rumormill::{Identity, Instant, MetaError, Node, NodeName, Params};
 
 use crate::clock::{entropy, wall_clock};
 use crate::error::StartError;
 use crate::options::NodeOptions;
+use crate::resolve::host_name;
 use crate::socket::{self, AdvertisedAddr};
 
 /// The bound sockets and the identity of a node that is not running yet.
@@ -30,6 +33,7 @@ pub struct Bound {
     identity: Identity,
     params: Params,
     seed: [u8; 32],
+    meta: Option<Vec<u8>>,
 }
 
 impl NodeOptions {
@@ -40,14 +44,15 @@ impl NodeOptions {
     /// [`StartError`], whose message explains how to fix the problem. No socket stays bound.
     pub fn bind(self) -> Result<Bound, StartError> {
         self.check_protection()?;
-        let udp_offload = self.udp_offload;
+        self.check_seeds()?;
+        let (udp_offload, meta) = (self.udp_offload, self.encode_tags()?);
         let socket::Sockets { udp, tcp, local } = socket::bind(self.bind)?;
         let advertised = socket::advertise(self.advertise, local)?;
         let is_addr_guessed = matches!(advertised, AdvertisedAddr::Guessed(_));
         let (identity, params, seed) = self.identify(advertised.addr())?;
         let (name, addr) = (&identity.name, identity.addr);
         tracing::info!(%name, bound = %local, advertised = %addr, "node starts");
-        Ok(Bound { udp, tcp, local, is_addr_guessed, udp_offload, identity, params, seed })
+        Ok(Bound { udp, tcp, local, is_addr_guessed, udp_offload, identity, params, seed, meta })
     }
 
     /// Creates a node without binding any socket, for a runtime with its own transport.
@@ -71,8 +76,26 @@ impl NodeOptions {
                 "other hosts cannot reach this member: set `NodeOptions::advertise` to an address of this host"
             );
         }
+        self.check_seeds()?;
+        let meta = self.encode_tags()?;
         let (identity, params, seed) = self.identify(addr)?;
-        Ok(Node::new(now, identity, params, seed))
+        Ok(with_meta(Node::new(now, identity, params, seed), now, meta))
+    }
+
+    /// Returns the metadata for the tags, or `None` if there are no tags.
+    pub(crate) fn encode_tags(&self) -> Result<Option<Vec<u8>>, StartError> {
+        let meta = write_tags(self.tags.iter().map(|(key, value)| (key, value)));
+        match meta.ok_or(StartError::Tags(MetaError::OwnTag))? {
+            meta if meta.len() > META_LEN_MAX => {
+                Err(StartError::Tags(MetaError::TooLong { len: meta.len(), max: META_LEN_MAX }))
+            }
+            meta => Ok((!self.tags.is_empty()).then_some(meta)),
+        }
+    }
+
+    /// Checks the form of the seeds, without looking them up.
+    pub(crate) fn check_seeds(&self) -> Result<(), StartError> {
+        self.seeds.iter().try_for_each(|seed| host_name(self.bind, seed).map(drop))
     }
 
     fn identify(self, addr: SocketAddr) -> Result<(Identity, Params, [u8; 32]), StartError> {
@@ -97,6 +120,14 @@ impl Bound {
     /// Creates the node. Returns the sockets for datagrams and for streams, too.
     #[must_use]
     pub fn into_node(self, now: Instant) -> (Node, UdpSocket, TcpListener) {
-        (Node::new(now, self.identity, self.params, self.seed), self.udp, self.tcp)
+        let node = Node::new(now, self.identity, self.params, self.seed);
+        (with_meta(node, now, self.meta), self.udp, self.tcp)
     }
+}
+
+fn with_meta(mut node: Node, now: Instant, meta: Option<Vec<u8>>) -> Node {
+    if let Some(meta) = meta {
+        node.set_meta(now, &meta).expect("the tags were checked, and a new node is not leaving");
+    }
+    node
 }

@@ -25,6 +25,8 @@ pub struct NodeOptionsBuilder {
     key_error: Option<KeyError>,
     has_empty_keyring: bool,
     insecure: bool,
+    tags: Vec<(String, String)>,
+    seeds: Vec<String>,
     seed_timeout: Option<Duration>,
 }
 
@@ -54,6 +56,8 @@ impl NodeOptions {
             key_error: None,
             has_empty_keyring: false,
             insecure: false,
+            tags: Vec::new(),
+            seeds: Vec::new(),
             seed_timeout: None,
         }
     }
@@ -118,6 +122,26 @@ impl NodeOptionsBuilder {
     /// keeps strangers away, or to join a cluster that has no key. A member that has a key still uses it.
     pub const fn insecure(mut self) -> Self {
         self.insecure = true;
+        self
+    }
+
+    /// Sets the tags that the member publishes from its first message on, so that nobody sees it without them.
+    ///
+    /// Tags may total 512 bytes. If a key is repeated, the last value wins.
+    pub fn tags<K: Into<String>, V: Into<String>>(
+        mut self,
+        tags: impl IntoIterator<Item = (K, V)>,
+    ) -> Self {
+        self.tags = tags.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
+        self
+    }
+
+    /// Makes the member join through these seeds when it starts, such as `192.0.2.7:7946` or `seeds.example:7946`.
+    ///
+    /// The runtime does what its method `join_hosts` does, and keeps trying seeds that do not answer. Requests and broadcasts
+    /// may then arrive before your program is set up for them. To avoid that, call `join_hosts` yourself afterwards instead.
+    pub fn seeds(mut self, seeds: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.seeds = seeds.into_iter().map(Into::into).collect();
         self
     }
 
@@ -221,7 +245,7 @@ impl NodeOptionsBuilder {
     ///
     /// # Errors
     ///
-    /// [`StartError`] for an invalid name, key or setting, a malformed address, and an unknown host. Whether an address
+    /// [`StartError`] for an invalid name, key, tag or setting, a malformed address, and an unknown host. Whether an address
     /// can be bound or advertised shows only when the member starts.
     pub fn build(self) -> Result<NodeOptions, StartError> {
         if let Some(error) = self.key_error {
@@ -235,7 +259,11 @@ impl NodeOptionsBuilder {
         options.advertise =
             self.advertise.map(|text| resolve_advertise(&text, options.bind)).transpose()?;
         options.insecure = self.insecure;
+        options.tags = self.tags;
+        options.seeds = self.seeds;
         options.seed_timeout = self.seed_timeout;
+        options.encode_tags()?;
+        options.check_seeds()?;
         Ok(options)
     }
 }

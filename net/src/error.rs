@@ -4,7 +4,7 @@
 use std::io;
 use std::net::SocketAddr;
 
-use rumormill::{ConfigError, KeyError, NameError};
+use rumormill::{ConfigError, KeyError, MetaError, NameError, NodeName};
 use thiserror::Error;
 
 /// Reason why a node could not start. Each message explains how to fix the problem.
@@ -105,6 +105,17 @@ pub enum StartError {
     /// Invalid setting.
     #[error(transparent)]
     Config(#[from] ConfigError),
+    /// The tags are too long, or use a reserved key.
+    #[error(transparent)]
+    Tags(MetaError),
+    /// The cluster of the node's seeds has another member with its name.
+    #[error("the member at {by} has the name {name} already: choose another name")]
+    NameTaken {
+        /// The name of both members.
+        name: NodeName,
+        /// Address of the other member.
+        by: SocketAddr,
+    },
     /// Invalid encryption key.
     #[error(transparent)]
     Key(KeyError),

@@ -37,6 +37,10 @@ pub struct NodeOptions {
     /// Turn offload off on a host that is known to have this defect. The default is `true`, unless the environment variable
     /// `RUMORMILL_UDP_OFFLOAD` is `off`, so that an operator can do that without changing the program.
     pub udp_offload: bool,
+    /// The tags with which the node starts.
+    pub tags: Vec<(String, String)>,
+    /// Seeds in the form `HOST:PORT`, which our runtimes join when the node starts. A runtime of your own must do that itself.
+    pub seeds: Vec<String>,
     /// The [`seed_timeout`](crate::NodeOptionsBuilder::seed_timeout) of the builder. `None`: a lone member waits for ever.
     pub seed_timeout: Option<Duration>,
 }
@@ -73,6 +77,8 @@ impl NodeOptions {
             incarnation: None,
             insecure: false,
             udp_offload,
+            tags: Vec::new(),
+            seeds: Vec::new(),
             seed_timeout: None,
         }
     }

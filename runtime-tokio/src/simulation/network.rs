@@ -74,7 +74,10 @@ impl World {
             incarnation: options.incarnation.unwrap_or(Incarnation(seconds)),
             boot_epoch: BootEpoch(u32::from_be_bytes(self.entropy())),
         };
-        let node = Node::new(Instant::ZERO, identity, options.params, self.entropy());
+        let mut node = Node::new(Instant::ZERO, identity, options.params, self.entropy());
+        if !options.tags.is_empty() {
+            node.set_tags(Instant::ZERO, options.tags).map_err(StartError::Tags)?;
+        }
         let transport = Arc::new(SimulatedTransport(Arc::clone(&binding.0)));
         Ok(Cluster::spawn(node, addr, Port::new(&transport), |shared| {
             // The member's driver stops when this input ends.

@@ -34,6 +34,7 @@ mod own_metadata;
 mod queries;
 mod requests;
 mod rotation;
+mod seeded_starts;
 mod service;
 mod settings;
 
