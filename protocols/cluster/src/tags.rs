@@ -50,6 +50,16 @@ impl TagKind {
     }
 }
 
+/// What happens if the other tags leave no room for the epochs that the groups need.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Crowding {
+    /// The call fails.
+    Refuse,
+    /// The application has changed the node's tags directly, so no call can fail any more. A group that finds its own value
+    /// empty does without its epoch.
+    DropEpochs,
+}
+
 /// The internal tags that this member publishes.
 #[derive(Debug, Default)]
 pub(crate) struct InternalTags {
@@ -78,7 +88,7 @@ impl InternalTags {
         self.has_own_epoch |= epoch.is_some() && node.local().advert.is_none();
         self.all.push((key.to_owned(), epoch));
         self.is_stale = true;
-        self.publish(node, now).inspect_err(|_| {
+        self.publish(node, now, Crowding::Refuse).inspect_err(|_| {
             self.remove(key);
             self.has_own_epoch = had_own_epoch;
         })
@@ -117,7 +127,7 @@ impl InternalTags {
     }
 
     pub(crate) fn refresh(&mut self, node: &mut Node, now: Instant) {
-        match self.publish(node, now) {
+        match self.publish(node, now, Crowding::DropEpochs) {
             Ok(()) | Err(MetaError::Left) => {}
             Err(error) => {
                 tracing::warn!(%error, "failed to publish in which elections and groups this member takes part");
@@ -125,17 +135,22 @@ impl InternalTags {
         }
     }
 
-    fn publish(&mut self, node: &mut Node, now: Instant) -> Result<(), MetaError> {
+    fn publish(
+        &mut self,
+        node: &mut Node,
+        now: Instant,
+        crowding: Crowding,
+    ) -> Result<(), MetaError> {
         if self.is_current(node) {
             return Ok(());
         }
-        let published = self.merge(node, now);
+        let published = self.merge(node, now, crowding);
         (self.checked_meta, self.is_stale) = (node.local().meta.to_vec(), false);
         published
     }
 
     /// Updates the internal tags in the member's meta, and keeps the application's tags.
-    fn merge(&self, node: &mut Node, now: Instant) -> Result<(), MetaError> {
+    fn merge(&self, node: &mut Node, now: Instant, crowding: Crowding) -> Result<(), MetaError> {
         let local = node.local();
         if !Advert::is_tag_map(local.meta) {
             if self.all.is_empty() {
@@ -147,7 +162,7 @@ impl InternalTags {
                 "discarded the meta from `set_meta`, because elections, groups and key rotation need tags: use `set_tags` instead"
             );
         }
-        let meta = self.compose(local.user_tags())?;
+        let meta = self.compose(local.user_tags(), crowding)?;
         if Tags::of(&meta).iter().eq(local.tags()) { Ok(()) } else { node.set_meta(now, &meta) }
     }
 
@@ -155,6 +170,7 @@ impl InternalTags {
     pub(crate) fn compose<'a>(
         &'a self,
         own: impl Iterator<Item = (&'a str, &'a str)>,
+        crowding: Crowding,
     ) -> Result<Vec<u8>, MetaError> {
         let mut required: Vec<_> =
             own.chain(self.all.iter().map(|(key, _)| (&**key, ""))).collect();
@@ -168,8 +184,14 @@ impl InternalTags {
         let omits_epochs = !self.has_own_epoch
             && has_room_for_advert(&without_epochs)
             && !has_room_for_advert(&meta);
-        // The application's tags come first too. A group that finds its own value empty does without its epoch.
-        Ok(if omits_epochs || meta.len() > META_LEN_MAX { without_epochs } else { meta })
+        if !omits_epochs && meta.len() <= META_LEN_MAX {
+            return Ok(meta);
+        }
+        // Without an advert, only the epochs tell this member's boots apart.
+        if !omits_epochs && crowding == Crowding::Refuse {
+            return Err(MetaError::TooLong { len: meta.len(), max: META_LEN_MAX });
+        }
+        Ok(without_epochs)
     }
 }
 

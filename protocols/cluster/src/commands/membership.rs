@@ -10,6 +10,7 @@ use crate::event::ProtocolEvent;
 use crate::id::JoinId;
 use crate::leave::Leave;
 use crate::protocols::Protocols;
+use crate::tags::Crowding;
 use crate::time::Time;
 
 /// Joining, tags and leaving.
@@ -71,7 +72,8 @@ impl Protocols {
 
     /// Replaces the application's tags, in place of [`Node::set_tags`]. If a key is repeated, the last value wins.
     ///
-    /// Tags may total 512 bytes, including one internal tag for each election and group. Keys that begin with `in:` are
+    /// Tags may total 512 bytes, including one internal tag for each election and group, and 8 bytes for each group's
+    /// epoch. Keys that begin with `in:` are
     /// reserved for internal tags.
     ///
     /// # Errors
@@ -84,7 +86,7 @@ impl Protocols {
         tags: &[(K, V)],
     ) -> Result<(), MetaError> {
         let tags = tags.iter().map(|(key, value)| (key.as_ref(), value.as_ref()));
-        let meta = self.machines.tags.compose(tags)?;
+        let meta = self.machines.tags.compose(tags, Crowding::Refuse)?;
         node.set_meta(time.now, &meta)?;
         self.on_call(node, time);
         Ok(())

@@ -2,13 +2,18 @@
 
 use rumormill_group::multicast::{Order, total::Way};
 use rumormill_tokio::simulation::simulate;
-use rumormill_tokio::{Group, GroupEvent};
+use rumormill_tokio::{ElectionMethod, Group, GroupEvent};
 use tokio::time::{sleep, timeout};
 
 use super::*;
 
 fn set_long_tags(member: &Cluster) {
     member.set_tags([("notes", "n".repeat(470))]).unwrap();
+}
+
+/// Sets tags on the node itself, which does not protect the room of an epoch.
+fn force_tags(member: &Cluster, len: usize) {
+    member.call(|node, now| node.set_tags(now, [("notes", "n".repeat(len))])).unwrap();
 }
 
 pub(super) async fn expect_message(group: &Group, expected: &str) {
@@ -45,6 +50,30 @@ fn a_group_delivers_the_messages_of_each_boot_of_a_member() {
 }
 
 #[test]
+fn a_call_that_would_take_the_room_of_an_epoch_fails_and_changes_nothing() {
+    simulate(0..1, async |sim| {
+        let [ada, bob] = start_joined(&sim, ["ada", "bob"]).await;
+        let notes = |len| "n".repeat(len);
+        bob.set_tags([("notes", notes(491))])?;
+        bob.group("log", Order::Fifo, 2).unwrap_err();
+        set_long_tags(&bob);
+        let groups = [ada.group("log", Order::Fifo, 2)?, bob.group("log", Order::Fifo, 2)?];
+        let meta = bob.call(|node, _| node.local().meta.to_vec());
+        for member in [&ada, &bob] {
+            member.set_tags([("notes", notes(491))]).unwrap_err();
+            member.set_tag("notes", Some(&notes(491))).unwrap_err();
+        }
+        // This tag would fit, but only in place of the epoch.
+        bob.elect("twelve-bytes", ElectionMethod::highest_name()).unwrap_err();
+        assert_eq!(bob.call(|node, _| node.local().meta.to_vec()), meta);
+        sleep(5 * SECOND).await;
+        groups[1].send("hello").await?;
+        expect_message(&groups[0], "hello").await;
+        Ok(())
+    });
+}
+
+#[test]
 fn growing_tags_of_one_member_cost_the_others_no_message() {
     // The first length leaves room for the advert alone, and the second for nothing.
     for len in [450, 491] {
@@ -55,7 +84,7 @@ fn growing_tags_of_one_member_cost_the_others_no_message() {
                 .each_ref()
                 .map(|it| it.group("log", Order::Total(Way::Sequencer), 3).unwrap());
             sleep(10 * SECOND).await;
-            members[2].set_tags([("notes", "n".repeat(len))])?;
+            force_tags(&members[2], len);
             for number in 0..40 {
                 groups[number % 3].send(number.to_string()).await?;
                 sleep(SECOND / 20).await;
@@ -71,9 +100,9 @@ fn growing_tags_of_one_member_cost_the_others_no_message() {
 }
 
 #[test]
-fn tags_may_take_the_room_of_the_epoch_at_any_time() {
+fn a_group_survives_tags_that_the_node_lets_take_the_room_of_its_epoch() {
     // These tags and an empty tag of the group take all 512 bytes.
-    let fill_tags = |member: &Cluster| member.set_tags([("notes", "n".repeat(491))]).unwrap();
+    let fill_tags = |member: &Cluster| force_tags(member, 491);
     for (order, is_late) in [
         (Order::Fifo, true),
         (Order::Total(Way::Sequencer), true),
@@ -84,12 +113,11 @@ fn tags_may_take_the_room_of_the_epoch_at_any_time() {
             if sim.seed() % 2 == 0 {
                 set_long_tags(&ada);
             }
-            if is_late {
-                set_long_tags(&bob);
-            } else {
+            set_long_tags(&bob);
+            let groups = [ada.group("log", order, 2)?, bob.group("log", order, 2)?];
+            if !is_late {
                 fill_tags(&bob);
             }
-            let groups = [ada.group("log", order, 2)?, bob.group("log", order, 2)?];
             for (sender, message) in [(1, "first"), (1, "second"), (0, "third")] {
                 sleep(5 * SECOND).await;
                 groups[sender].send(message).await?;
@@ -116,8 +144,9 @@ fn a_running_group_repeats_nothing_when_a_newcomer_has_no_room_for_its_epoch() {
             groups[0].send("before").await?;
             sleep(SECOND).await;
             let joe = sim.start("joe").await;
-            joe.set_tags([("notes", "n".repeat(491))])?;
+            set_long_tags(&joe);
             let _at_joe = joe.group("log", order, 3)?;
+            force_tags(&joe, 491);
             joe.join_hosts(["ada:7946"]).await?;
             sleep(10 * SECOND).await;
             groups[0].send("after").await?;
