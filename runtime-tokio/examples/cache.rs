@@ -15,7 +15,7 @@ use rumormill_tokio::{Bytes, Cluster, NodeOptions};
 use tokio::io::{AsyncBufReadExt, BufReader, stdin};
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
-const COMMANDS: Channel = Channel(10);
+const COMMANDS: Channel = Channel(100);
 
 /// Finds a key's owner by rendezvous hashing, so only the keys of a lost member move.
 fn find_owner(cluster: &Cluster, key: &str) -> Option<NodeName> {

@@ -4,7 +4,7 @@ use rumormill_tokio::rumormill::{Channel, EventKind};
 use rumormill_tokio::{Cluster, NodeOptions};
 
 /// The channel of this program's own messages.
-const GREETINGS: Channel = Channel(1);
+const GREETINGS: Channel = Channel(100);
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -78,7 +78,7 @@ mod unix {
         let (ada, bob) = (start("ada", 1)?, start("bob", 2)?);
         let mut events = ada.events();
         bob.join(&[ada.local_addr()]).await?;
-        bob.broadcast(Channel(1), b"hello").await?;
+        bob.broadcast(Channel(100), b"hello").await?;
         while let Some(event) = events.next().await {
             if let EventKind::Rumor { payload, .. } = event.kind() {
                 println!("ada received: {}", payload.escape_ascii());

@@ -32,7 +32,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             joined => break joined?,
         }
     }
-    let sent = cluster.broadcast(Channel(1), b"hello");
+    let sent = cluster.broadcast(Channel(100), b"hello");
     sent.map_or_else(|error| eprintln!("{error}"), drop);
 
     for members in cluster.watch("role", "web") {

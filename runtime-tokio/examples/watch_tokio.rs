@@ -34,7 +34,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
             joined => break joined?,
         }
     }
-    let sent = cluster.broadcast(Channel(1), b"hello").await;
+    let sent = cluster.broadcast(Channel(100), b"hello").await;
     sent.map_or_else(|error| eprintln!("{error}"), drop);
 
     let mut watch = cluster.watch("role", "web");

@@ -24,7 +24,7 @@ impl Cluster {
     /// use rumormill_tokio::rumormill::Channel;
     ///
     /// # async fn ask(cluster: rumormill_tokio::Cluster) {
-    /// let query = Query::new(Channel(1), b"load?", Duration::from_secs(5)).tag("role", "web");
+    /// let query = Query::new(Channel(100), b"load?", Duration::from_secs(5)).tag("role", "web");
     /// let mut answers = cluster.query(query);
     /// while let Some((name, outcome)) = answers.next().await {
     ///     match outcome {

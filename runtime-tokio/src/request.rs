@@ -20,7 +20,7 @@ impl Cluster {
     /// use rumormill_tokio::rumormill::Channel;
     /// use rumormill_tokio::{Cluster, NodeOptions};
     ///
-    /// const UPPERCASE: Channel = Channel(1);
+    /// const UPPERCASE: Channel = Channel(100);
     /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// let ada = Cluster::start(NodeOptions::quick("ada", "127.0.0.1:0")?).await?;
     /// let mut requests = ada.serve(UPPERCASE)?;
@@ -49,7 +49,7 @@ impl Cluster {
     /// ```no_run
     /// # use rumormill_tokio::rumormill::Channel;
     /// # async fn submit(cluster: rumormill_tokio::Cluster) -> Result<(), rumormill_tokio::RequestError> {
-    /// # let (jobs, timeout) = (Channel(1), std::time::Duration::from_secs(1));
+    /// # let (jobs, timeout) = (Channel(100), std::time::Duration::from_secs(1));
     /// // This job must not run twice, so the next worker is asked only if the last one cannot have started it.
     /// for worker in cluster.members_with("role", "worker") {
     ///     match cluster.request(&worker.name, jobs, b"send the invoices", timeout).await {

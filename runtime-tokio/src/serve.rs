@@ -26,7 +26,7 @@ impl Cluster {
     /// use rumormill_tokio::rumormill::Channel;
     /// # async fn look_up(key: &[u8]) -> Vec<u8> { Vec::new() }
     /// # async fn serve(cluster: rumormill_tokio::Cluster) -> Result<(), rumormill_tokio::AlreadyServed> {
-    /// let mut requests = cluster.serve(Channel(1))?;
+    /// let mut requests = cluster.serve(Channel(100))?;
     /// while let Some(request) = requests.next().await {
     ///     tokio::spawn(async move {
     ///         let value = look_up(&request.payload).await;

@@ -53,7 +53,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         let terms = Terms { algorithm, expected: 3, ballot, seed };
         let driver = runtime.call(key, |node, now| {
             let make = |own| Election::new(now, own, terms);
-            MachineDriver::new(node, Channel(1), "example", Box::new(|_| true), make)
+            MachineDriver::new(node, Channel(100), "example", Box::new(|_| true), make)
         });
         runtime.app_mut().0.push((key, driver));
         runtime.call(key, |node, now| node.join(now, &others));

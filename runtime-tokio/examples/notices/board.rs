@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use rumormill_tokio::rumormill::{BroadcastError, Channel, Event, EventKind, Instant, Node};
 
 /// The channel of this program's own messages.
-const NOTES: Channel = Channel(1);
+const NOTES: Channel = Channel(100);
 
 /// Maximum number of members whose notes are stored. The names come from the network, so their number must be limited.
 const NOTES_MAX: usize = 1_000;

@@ -67,7 +67,7 @@ impl Cluster {
     /// ```no_run
     /// # use rumormill_tokio::rumormill::Channel;
     /// # fn serve(cluster: rumormill_tokio::blocking::Cluster) -> Result<(), rumormill_tokio::AlreadyServed> {
-    /// for request in cluster.serve(Channel(1))? {
+    /// for request in cluster.serve(Channel(100))? {
     ///     let answer = request.payload.to_ascii_uppercase();
     ///     request.reply(answer);
     /// }

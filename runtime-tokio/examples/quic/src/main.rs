@@ -26,7 +26,7 @@ async fn main() -> Result<()> {
     let bob = start("bob", bind(&credentials, credentials.roots()?)?)?;
     let mut events = ada.events();
     bob.join(&[ada.local_addr()]).await?;
-    bob.broadcast(Channel(1), b"hello").await?;
+    bob.broadcast(Channel(100), b"hello").await?;
     while let Some(event) = events.next().await {
         if let EventKind::Rumor { payload, .. } = event.kind() {
             println!("ada received: {}", payload.escape_ascii());
