@@ -33,6 +33,7 @@ unused = "allow"
 unexpected_cfgs = "allow"
 [dependencies]
 bytes = "1"
+ctrlc = { version = "3", features = ["termination"] }
 dhat = "0.3"
 nix = { version = "0.31", features = ["poll"] }
 tokio = { version = "1", features = ["io-std", "io-util", "macros", "rt-multi-thread", "signal", "time"] }

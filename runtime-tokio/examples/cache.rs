@@ -4,7 +4,7 @@
 //! `bob localhost:7002 localhost:7001`. Type `KEY=VALUE` to write, `KEY` to read, or an empty line to see the number of
 //! keys per member.
 //!
-//! On Ctrl-C, a member hands its keys over to the others. A crash loses the keys, and a partition may revive old
+//! On Ctrl-C or SIGTERM, a member hands its keys over to the others. A crash loses the keys, and a partition may revive old
 //! values.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -88,9 +88,11 @@ async fn main() -> Result<()> {
     if let Ok(key) = env::var("GOSSIP_KEY") {
         options = options.key(key);
     }
+    let (signals, mut stop) = tokio::sync::mpsc::unbounded_channel();
+    ctrlc::set_handler(move || _ = signals.send(()))?;
     let cluster = Cluster::start(options.build()?).await?;
     tokio::select! {
-        result = serve(&cluster, tokio::signal::ctrl_c()) => result?,
+        result = serve(&cluster, stop.recv()) => result?,
         result = run_console(&cluster, args.collect()) => result?,
     }
     // Exit directly. If `main` returned, tokio would block until the pending read of standard input completes.

@@ -1,7 +1,7 @@
 //! A service of three processes with replicated flags, and a leader that runs a job every second.
 //!
 //! Usage: `NAME ADDR [SEED]...`. For example, start the processes with `ada localhost:7001`,
-//! `bob localhost:7002 localhost:7001` and `eve localhost:7003 localhost:7001`. Press Ctrl-C to exit.
+//! `bob localhost:7002 localhost:7001` and `eve localhost:7003 localhost:7001`. Ctrl-C or SIGTERM ends one.
 
 use std::{env, error::Error, time::Duration};
 
@@ -16,11 +16,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
     if let Ok(key) = env::var("GOSSIP_KEY") {
         options = options.key(key);
     }
+    // The handler catches Ctrl-C, and the SIGTERM with which supervisors stop a process.
+    let (signals, mut stop) = tokio::sync::mpsc::unbounded_channel();
+    ctrlc::set_handler(move || _ = signals.send(()))?;
     let cluster = Cluster::start(options.build()?).await?;
     println!("{name} listens at {}", cluster.local_addr());
     let result = tokio::select! {
         biased;
-        signal = tokio::signal::ctrl_c() => signal.map_err(Into::into),
+        _ = stop.recv() => Ok(()),
         served = serve(&cluster, &name, args.collect()) => served,
     };
     // Leaving hands our last writes to another member, and tells the cluster at once that we are gone.

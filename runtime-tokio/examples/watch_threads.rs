@@ -1,7 +1,7 @@
 //! Joins a cluster with the tag `role=web`, and prints all members with that tag whenever they change.
 //!
 //! Usage: `NAME ADDR [SEED]...`. For example, start one process with `ada localhost:7001`, and another with
-//! `bob localhost:7002 localhost:7001`. Press Enter to exit.
+//! `bob localhost:7002 localhost:7001`. Enter, Ctrl-C or SIGTERM ends one.
 
 use std::{env, error::Error, io, thread};
 
@@ -19,6 +19,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     let cluster = Cluster::start(options.build()?)?;
     cluster.set_tags([("role", "web")])?;
+    let leaver = cluster.clone();
+    ctrlc::set_handler(move || leaver.leave())?;
     let leaver = cluster.clone();
     thread::spawn(move || {
         let _ = io::stdin().read_line(&mut String::new());

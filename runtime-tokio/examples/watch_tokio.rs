@@ -1,13 +1,12 @@
 //! Joins a cluster with the tag `role=web`, and prints all members with that tag whenever they change.
 //!
 //! Usage: `NAME ADDR [SEED]...`. For example, start one process with `ada localhost:7001`, and another with
-//! `bob localhost:7002 localhost:7001`. Press Enter to exit.
+//! `bob localhost:7002 localhost:7001`. Enter, Ctrl-C or SIGTERM ends one.
 
-use std::{env, error::Error};
+use std::{env, error::Error, io, thread};
 
 use rumormill_tokio::rumormill::Channel;
 use rumormill_tokio::{Cluster, JoinError, NodeOptions, resolve};
-use tokio::io::{AsyncReadExt as _, stdin};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -21,9 +20,16 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
     let cluster = Cluster::start(options.build()?).await?;
     cluster.set_tags([("role", "web")])?;
+    let (signals, mut stop) = tokio::sync::mpsc::unbounded_channel();
+    let enter = signals.clone();
+    ctrlc::set_handler(move || _ = signals.send(()))?;
+    thread::spawn(move || {
+        let _ = io::stdin().read_line(&mut String::new());
+        enter.send(())
+    });
     let leaver = cluster.clone();
     tokio::spawn(async move {
-        let _ = stdin().read(&mut [0]).await;
+        stop.recv().await;
         leaver.leave().await;
     });
     loop {

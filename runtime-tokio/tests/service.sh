@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Three processes of the example `service` share flags and elect a leader. Ctrl-C ends the leader, another member takes
+# Three processes of the example `service` share flags and elect a leader. SIGTERM ends the leader, another member takes
 # over its job, and Ctrl-C ends the other two at once.
 # Usage: service.sh PATH_OF_THE_EXAMPLE
 set -euo pipefail
@@ -22,8 +22,10 @@ wait_for() { # COMMAND...
     fail "never true: $*"
 }
 has_ended() { ! kill -0 "${pids[$1]}" 2>/dev/null; }
-press_ctrl_c() { # NAME...
-    for name; do kill -INT "${pids[$name]}"; done
+stop_with() { # SIGNAL NAME...
+    local signal=$1
+    shift
+    for name; do kill -s "$signal" "${pids[$name]}"; done
     for name; do
         wait_for has_ended "$name"
         wait "${pids[$name]}" || fail "$name ended with $?"
@@ -43,7 +45,7 @@ for name in ada bob eve; do
     for flag in started/{ada,bob,eve} last-job-by; do wait_for grep -q "^$flag = Some" "$name.log"; done
 done
 leader=$(grep -h ' runs the job' ./*.log | tail -n 1 | cut -d ' ' -f 1)
-press_ctrl_c "$leader"
+stop_with TERM "$leader"
 wait_for grep -q ' runs the job' ./*.log
-press_ctrl_c "${!pids[@]}"
-echo "three members shared flags, replaced their leader $leader, and ended on Ctrl-C"
+stop_with INT "${!pids[@]}"
+echo "three members shared flags, replaced their leader $leader, and ended on SIGTERM and Ctrl-C"

@@ -28,6 +28,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
     if let Ok(key) = env::var("NOTICES_KEY") {
         options = options.key(key);
     }
+    // The handler catches Ctrl-C, and the SIGTERM with which supervisors stop a process.
+    let (signals, mut stop) = tokio::sync::mpsc::unbounded_channel();
+    ctrlc::set_handler(move || _ = signals.send(()))?;
     let cluster = Cluster::start(options.build()?).await?;
     cluster.set_tags([("app", "notices")])?;
 
@@ -40,6 +43,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
     loop {
         tokio::select! {
+            _ = stop.recv() => break,
             Some(event) = events.next() => {
                 cluster.call(|node, _| board.on_event(node, &event));
             }
@@ -58,5 +62,6 @@ async fn main() -> Result<(), Box<dyn Error>> {
         }
     }
     cluster.leave().await;
-    Ok(())
+    // If `main` returned, tokio would wait for the pending read of standard input.
+    std::process::exit(0)
 }
