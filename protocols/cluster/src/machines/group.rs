@@ -67,7 +67,7 @@ impl JoinedGroup {
         while let Some(event) = self.driver.poll(node, now) {
             match event {
                 Event::Message { from, message } => {
-                    self.push(GroupEvent::Message { from, message })
+                    self.push(GroupEvent::Message { from, message });
                 }
                 // This API has no application state, so we send an empty one. If that fails, the new member asks again.
                 Event::StateWanted(ticket) => {

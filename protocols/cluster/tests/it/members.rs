@@ -43,7 +43,7 @@ impl App for Member {
             match event {
                 ProtocolEvent::Save { ticket, .. } if !std::mem::take(&mut self.is_disk_manual) => {
                     self.call(ctl, |protocols, node, time| {
-                        protocols.saved(node, time, ticket, Ok(()))
+                        protocols.saved(node, time, ticket, Ok(()));
                     });
                 }
                 event => self.events.push(event),

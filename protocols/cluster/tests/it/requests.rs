@@ -1,7 +1,7 @@
 //! Requests and queries, whose waiting and timers no runtime helps with.
 
 use rumormill::{Channel, Config, NodeName, SendError};
-use rumormill_cluster::{Bytes, Caller, ProtocolEvent, Query, RequestError, RequestId};
+use rumormill_cluster::{Bytes, Caller, ProtocolEvent, Protocols, Query, RequestError, RequestId};
 use rumormill_sim::ProcessId;
 
 use crate::members::{MINUTE, Members, SECOND};
@@ -111,7 +111,7 @@ fn a_stop_fails_the_pending_requests() {
     let mut members = start_servers(2);
     let to = members.name(1);
     let id = ask(&mut members, &to, b"job").unwrap();
-    members.call(0, |protocols, node, time| protocols.stop(node, time));
+    members.call(0, Protocols::stop);
     assert_eq!(expect_answer(&mut members), (id, Err(RequestError::Stopped)));
     assert_eq!(ask(&mut members, &to, b"job"), Err(RequestError::NotSent(SendError::Left)));
 }
