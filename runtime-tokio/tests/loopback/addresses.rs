@@ -121,3 +121,44 @@ fn an_operator_consents_with_the_word_gossip_in_a_variable() {
         assert!(output.contains(&format!("refused: {is_refused}")), "{value}: {output}");
     }
 }
+
+#[tokio::test]
+async fn a_member_on_a_custom_transport_awaits_the_seeds_of_its_options() {
+    let options = NodeOptions::builder("ada", "127.0.0.1:7946").tags([("role", "web")]);
+    let options = options.seeds(["127.0.0.1:7947"]).build().unwrap();
+    let ada = Cluster::with_transport(SilentTransport, options).unwrap();
+    assert!(ada.awaits_seed() && !ada.is_ready());
+    assert_eq!(ada.tag_values("role"), ["web"]);
+    until(&ada, "the seed is followed", |ada| ada.follows_seed(([127, 0, 0, 1], 7947).into()))
+        .await;
+}
+
+#[tokio::test]
+async fn a_member_on_mio_starts_with_the_tags_and_seeds_of_its_options() {
+    struct Idle;
+
+    impl rumormill_mio::App for Idle {
+        type Command = ();
+
+        fn on_event(
+            &mut self,
+            _: &mut rumormill_mio::Ctl<'_>,
+            _: rumormill_mio::NodeKey,
+            _: rumormill::Event,
+        ) {
+        }
+    }
+
+    let ada = start("ada", Config::quick()).await;
+    let options = |name| {
+        let builder = NodeOptions::builder(name, "127.0.0.1:0").tags([("role", name)]);
+        builder.seeds([ada.local_addr().to_string()]).build().unwrap()
+    };
+    let (mut runtime, handle) =
+        rumormill_mio::Runtime::with_node(options("bob"), |_| Idle).unwrap();
+    runtime.add(options("eve")).unwrap();
+    let thread = std::thread::spawn(move || runtime.run());
+    until(&ada, "both have joined", |ada| ada.tag_values("role") == ["bob", "eve"]).await;
+    handle.leave_and_stop();
+    tokio::task::spawn_blocking(|| thread.join()).await.unwrap().unwrap().unwrap();
+}

@@ -68,3 +68,16 @@ fn the_last_member_reports_the_removal_of_a_restored_key() {
         Ok(())
     });
 }
+
+#[test]
+fn a_leave_whose_future_is_dropped_still_hands_the_map_over() {
+    simulate(0..2, async |sim| {
+        let members = start_joined(&sim, ["ada", "bob"]).await;
+        let maps = open_maps(&members).await;
+        maps[0].set("large", vec![7; 100_000])?;
+        tokio::time::timeout(SECOND / 1_000, members[0].leave()).await.unwrap_err();
+        sim.wait_until(MINUTE, || members[1].members().len() == 1).await;
+        assert!(maps[1].get("large").is_some());
+        Ok(members[0].leave_within(SECOND).await?)
+    });
+}
