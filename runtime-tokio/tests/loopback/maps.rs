@@ -152,3 +152,14 @@ fn blocking_members_share_a_map() {
     eve.join(&[ada.local_addr()]).unwrap();
     assert!(eve.figures().contains("rumormill_map_keys{map=\"flags\"} 2\n"), "{}", eve.figures());
 }
+
+#[test]
+fn handles_can_cross_threads_and_a_caught_panic() {
+    const fn check<T: Send + Sync + std::panic::UnwindSafe + std::panic::RefUnwindSafe>() {}
+    check::<Map>();
+    check::<MapWatch>();
+    check::<rumormill_tokio::Election>();
+    check::<rumormill_tokio::Group>();
+    check::<rumormill_tokio::Keys>();
+    check::<rumormill_tokio::Request>();
+}

@@ -3,6 +3,7 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::panic::RefUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Poll, Waker};
 
@@ -19,7 +20,7 @@ use crate::sync::lock;
 #[derive(Clone)]
 pub struct MapReader {
     map: Arc<SharedMap>,
-    wall_clock: Option<Arc<dyn Fn() -> Duration + Send + Sync>>,
+    wall_clock: Option<Arc<dyn Fn() -> Duration + Send + Sync + RefUnwindSafe>>,
 }
 
 impl MapReader {
@@ -31,7 +32,10 @@ impl MapReader {
     ///
     /// Without a clock, a reader sees an expired entry until the member's next turn, which may be late or never come.
     #[must_use]
-    pub fn with_wall_clock(self, clock: impl Fn() -> Duration + Send + Sync + 'static) -> Self {
+    pub fn with_wall_clock(
+        self,
+        clock: impl Fn() -> Duration + Send + Sync + RefUnwindSafe + 'static,
+    ) -> Self {
         Self { wall_clock: Some(Arc::new(clock)), ..self }
     }
 
