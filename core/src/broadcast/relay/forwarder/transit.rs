@@ -10,84 +10,19 @@
 //!
 //! A fault therefore costs further copies, but never the delivery. Acks, detours and repair work as for any other copy.
 
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::super::anchors::RADIUS;
 use super::super::duties::{DutyId, Task};
 use super::super::fragment::{Fragment, message_room};
-use super::super::path_tree::SURVEY_INTERVAL;
 use super::super::peers::Fitness;
 use super::{CENTRAL_CANDIDATES, Forwarder};
 use crate::context::Context;
-use crate::identity::BootEpoch;
 use crate::membership::member::MemberId;
 use crate::membership::table::{Record, Table};
-use crate::time::Instant;
 use crate::wire::paths::{Branch, Subtree};
 use crate::wire::relay::{Scope, Span};
-
-/// What this node knows of a member's support for subtrees.
-#[derive(Clone, Copy, Debug)]
-enum Support {
-    /// The member has answered a survey in this boot. It may come back without the setting.
-    Confirmed(Option<BootEpoch>),
-    /// The member was surveyed at this time, and has not answered with a distance vector since.
-    Surveyed(Instant),
-}
-
-/// The members that are known to accept subtrees, and those that have yet to show it.
-#[derive(Debug, Default)]
-pub(in super::super) struct TransitRelays {
-    /// One entry at most for each live member.
-    support: BTreeMap<MemberId, Support>,
-    /// The members that the route must survey next.
-    due_surveys: Vec<MemberId>,
-}
-
-fn boot_of(record: &Record) -> Option<BootEpoch> {
-    record.advert().map(|advert| advert.epoch)
-}
-
-impl TransitRelays {
-    /// Forgets the members that have gone or restarted.
-    pub(super) fn retain_members(&mut self, table: &Table) {
-        self.support.retain(|&member, support| {
-            table.get(member).filter(|record| record.state.is_live()).is_some_and(
-                |record| !matches!(*support, Support::Confirmed(boot) if boot != boot_of(record)),
-            )
-        });
-    }
-
-    /// Records that a member has answered a survey with its distance vector.
-    pub(in super::super) fn confirm(&mut self, table: &Table, member: MemberId) {
-        self.support.insert(member, Support::Confirmed(table.get(member).and_then(boot_of)));
-    }
-
-    fn accepts_subtrees(&self, table: &Table, member: MemberId) -> bool {
-        match self.support.get(&member) {
-            Some(support) => matches!(support, Support::Confirmed(_)),
-            // The origin puts regions only behind an anchor that has answered its survey. If each hop asked again, a chain
-            // would need one piece for each hop to form.
-            None => table.get(member).is_some_and(Record::is_anchor),
-        }
-    }
-
-    /// Gives a member no subtree until it has answered a survey, and asks for that survey unless one was sent recently.
-    fn require_survey(&mut self, now: Instant, member: MemberId) {
-        let support = self.support.get(&member);
-        if !matches!(support, Some(&Support::Surveyed(at)) if now < at + SURVEY_INTERVAL) {
-            self.support.insert(member, Support::Surveyed(now));
-            self.due_surveys.push(member);
-        }
-    }
-
-    pub(in super::super) fn pop_due_survey(&mut self) -> Option<MemberId> {
-        self.due_surveys.pop()
-    }
-}
 
 impl Forwarder {
     /// Sends a piece to the top regions of a subtree, each of which gets the subtree of the regions behind it.
