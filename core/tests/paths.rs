@@ -14,15 +14,20 @@ use crate::util::overlay::{SECOND, clear, copies, receipts, say};
 use crate::util::{Cluster, addr, parts};
 
 const LINK: Duration = Duration::from_millis(10);
+
+/// A link that is so short that neighbours share a region, and so long that the region is wide.
+const SHORT_LINK: Duration = Duration::from_millis(2);
+
 const SIZE: usize = 5;
 
 /// The index of an address at which no member is.
 const STRANGER: usize = 9;
 
-const SURVEY: &[u8] = b"RM\x1c\x03\0\x01";
+const SURVEY: &[u8] = b"RM\x1c\x03\0\x02";
 const PONG: &[u8] = b"RM\x1c\x04";
-const VECTOR: &[u8] = b"RM\x1c\x0a";
-const SUBTREE: &[u8] = b"RM\x1c\x0b";
+const VECTOR: &[u8] = b"RM\x1c\x0c";
+const SUBTREE: &[u8] = b"RM\x1c\x0d";
+const PIECE: &[u8] = b"RM\x1b";
 
 fn with_paths(config: Config, follow_paths: bool) -> Result<Params, ConfigError> {
     Params::try_from(Config { follow_paths, ..config })
@@ -33,13 +38,17 @@ fn set_paths(cluster: &mut Cluster, index: usize, is_on: bool) {
     cluster.act(index, |node, now| node.set_params(now, params));
 }
 
-/// Returns members that are each the anchor of a region. `hops` gives the number of links between two of them.
-fn distant(size: usize, hops: impl Fn(usize) -> usize, follows: impl Fn(usize) -> bool) -> Cluster {
+/// Returns members that have formed their regions. `delay` gives the delay between two members.
+fn distant(
+    size: usize,
+    delay: impl Fn(u32, u32) -> Duration,
+    follows: impl Fn(usize) -> bool,
+) -> Cluster {
     let mut cluster = Cluster::new(size, &Config::quick());
     cluster.latency = Duration::from_micros(50);
     for from in 0..size {
         set_paths(&mut cluster, from, follows(from));
-        let distance = |to: usize| ((from, to), LINK * hops(from.abs_diff(to)) as u32);
+        let distance = |to: usize| ((from, to), delay(from as u32, to as u32));
         cluster.distances.extend((0..size).map(distance));
     }
     cluster.join_all();
@@ -47,9 +56,13 @@ fn distant(size: usize, hops: impl Fn(usize) -> usize, follows: impl Fn(usize) -
     cluster
 }
 
-/// Returns a chain in which member 0 has surveyed the others.
+/// Returns a chain in which each member is the anchor of a region, and member 0 has surveyed the others.
 fn chain(follows: impl Fn(usize) -> bool) -> Cluster {
-    let mut cluster = distant(SIZE, |hops| hops, follows);
+    chain_of(LINK, follows)
+}
+
+fn chain_of(link: Duration, follows: impl Fn(usize) -> bool) -> Cluster {
+    let mut cluster = distant(SIZE, |from, to| link * from.abs_diff(to), follows);
     spread(&mut cluster, b"first");
     clear(&mut cluster);
     cluster
@@ -87,10 +100,16 @@ fn region_of(cluster: &Cluster, index: usize) -> u8 {
 
 /// Returns a datagram with a piece for member 1, whose subtree has these members' regions and numbers of descendants.
 fn forge_subtree(cluster: &Cluster, serial: u8, subtree: &[(usize, u8)]) -> Vec<u8> {
-    let branches = subtree.iter().flat_map(|&(it, behind)| [region_of(cluster, it), 255, behind]);
+    let whole = |&(index, behind): &(usize, u8)| ([region_of(cluster, index), 0, 0], behind);
+    let span = [region_of(cluster, 1), 0, 0, 0, 0, 255, 255, 255, 255];
+    forge_piece(serial, span, &Vec::from_iter(subtree.iter().map(whole)))
+}
+
+/// Returns a datagram with a piece for an encoded span, whose subtree has these encoded stops and numbers of descendants.
+fn forge_piece(serial: u8, span: [u8; 9], subtree: &[([u8; 3], u8)]) -> Vec<u8> {
+    let branches = subtree.iter().flat_map(|&([region, a, b], behind)| [region, a, b, 255, behind]);
     let head = [&[MessageType::USER.0], SUBTREE, &[0, 0, subtree.len() as u8]].concat();
     let ticket = [0, 0, 0, serial, 0];
-    let span = [region_of(cluster, 1), 0, 0, 0, 0, 255, 255, 255, 255];
     let position = [0, 0, 0, 0, 0, 0, 0, 77, 0, 0, 0, serial, 0, 0];
     // The epoch, the sequence, the hop, the age, the origin and the payload.
     let data = [0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, serial, 1, 0, 0, 1, b'x', serial];
@@ -98,9 +117,16 @@ fn forge_subtree(cluster: &Cluster, serial: u8, subtree: &[(usize, u8)]) -> Vec<
     [head, branches.collect(), piece].concat()
 }
 
+/// Returns the encoded span of the last piece that was sent to a member.
+fn last_span(cluster: &Cluster, to: usize) -> [u8; 9] {
+    let sent = cluster.sent.iter().rfind(|sent| sent.to == addr(to) && sent.copies > 0).unwrap();
+    let piece_at = sent.bytes.windows(PIECE.len()).position(|bytes| bytes == PIECE).unwrap();
+    *sent.bytes[piece_at + 11..].first_chunk().unwrap()
+}
+
 #[test]
 fn a_piece_passes_from_region_to_region_once_its_origin_has_surveyed_them() {
-    let mut cluster = distant(SIZE, |hops| hops, |_| true);
+    let mut cluster = distant(SIZE, |from, to| LINK * from.abs_diff(to), |_| true);
     spread(&mut cluster, b"first");
     assert!(hops(&cluster).iter().all(|&(from, _)| from == 0));
     spread(&mut cluster, b"second");
@@ -110,6 +136,40 @@ fn a_piece_passes_from_region_to_region_once_its_origin_has_surveyed_them() {
     {
         assert!(metrics.contains(&format!("\nrumormill_{line}\n")), "{line}");
     }
+}
+
+#[test]
+fn a_piece_passes_from_member_to_member_of_a_wide_region() {
+    let mut cluster = chain_of(SHORT_LINK, |_| true);
+    assert!(BTreeSet::from_iter((0..SIZE).map(|it| region_of(&cluster, it))).len() <= 3);
+    spread(&mut cluster, b"second");
+    assert_eq!(hops(&cluster), [(0, 1), (1, 2), (2, 3), (3, 4)]);
+}
+
+#[test]
+fn a_payload_that_fits_a_datagram_is_split_only_where_it_follows_the_tree() {
+    // Returns how many payloads of a burst have left member 0 in one piece.
+    let count_whole = |cluster: &mut Cluster, len: usize, payloads: u8| {
+        clear(cluster);
+        (1..=payloads).for_each(|number| say(cluster, 0, &vec![number; len]));
+        cluster.run_for(SECOND);
+        assert!(receipts(cluster).values().map(BTreeSet::len).eq(vec![SIZE - 1; payloads.into()]));
+        let is_whole = |&number: &u8| {
+            let mut own = cluster.sent.iter().filter(|sent| sent.from == 0);
+            own.any(|sent| sent.bytes.ends_with(&vec![number; len]))
+        };
+        (1..=payloads).filter(is_whole).count() as u64
+    };
+    let mut plain = chain(|_| false);
+    let longest = (1_100..1_232).take_while(|&len| count_whole(&mut plain, len, 1) == 1).last();
+    // Member 1 is a hub with three children, so a short burst exhausts the origin's budget for the tree.
+    let mut cluster =
+        distant(SIZE, |from, to| if from == 1 || to == 1 { LINK } else { 2 * LINK }, |_| true);
+    spread(&mut cluster, b"first");
+    let whole = count_whole(&mut cluster, longest.unwrap(), 16);
+    let Stats { pieces_on_paths, pieces_off_paths, .. } = *stats(&cluster, 0);
+    assert!(pieces_on_paths > 0 && whole > 0, "{pieces_on_paths} on the tree, and {whole} whole");
+    assert_eq!((pieces_off_paths - 1, pieces_on_paths), (whole, 16 - whole));
 }
 
 #[test]
@@ -129,10 +189,12 @@ fn every_piece_of_a_light_payload_leaves_room_for_the_tree_but_a_large_payload_f
 /// Such an anchor answers a survey with a pong, and refuses a subtree.
 #[test]
 fn an_anchor_without_the_setting_gets_no_subtree() {
-    let mut cluster = chain(|index| index != 2);
-    spread(&mut cluster, b"second");
-    assert_eq!(hops(&cluster), [(0, 1), (1, 3), (1, 2), (3, 4)]);
-    assert_eq!((count_sent(&cluster, 2, SUBTREE), stats(&cluster, 2).controls_refused), (0, 0));
+    for link in [LINK, SHORT_LINK] {
+        let mut cluster = chain_of(link, |index| index != 2);
+        spread(&mut cluster, b"second");
+        assert_eq!(hops(&cluster), [(0, 1), (1, 3), (1, 2), (3, 4)], "{link:?}");
+        assert_eq!((count_sent(&cluster, 2, SUBTREE), stats(&cluster, 2).controls_refused), (0, 0));
+    }
 }
 
 #[test]
@@ -176,6 +238,38 @@ fn a_longer_route_pauses_the_tree_until_a_survey_has_renewed_it() {
     (0..=u8::MAX).for_each(|number| spread(&mut cluster, &[number]));
     assert!(stats(&cluster, 0).pieces_off_paths > 15);
     assert_eq!(hops(&cluster), [(0, 1), (1, 2), (2, 3), (2, 4)]);
+}
+
+#[test]
+fn a_wide_region_finds_its_new_paths_although_only_the_origin_writes() {
+    let mut cluster = chain_of(SHORT_LINK, |_| true);
+    // Member 4 gets a long link to member 2 in place of its link to member 3, so the origin's own round trips stay the same.
+    cluster.distances.extend([(3, 4), (4, 3)].map(|ends| (ends, 3 * SHORT_LINK)));
+    (0..100).for_each(|number| spread(&mut cluster, &[number]));
+    assert_eq!(hops(&cluster), [(0, 1), (1, 2), (2, 4), (2, 3)]);
+}
+
+#[test]
+fn a_rare_writer_follows_its_tree_again_within_minutes_of_a_passing_fault() {
+    let mut cluster = chain(|_| true);
+    let healthy = cluster.distances.clone();
+    for (_, distance) in cluster.distances.iter_mut().filter(|(it, _)| it.0 == 3 || it.1 == 3) {
+        *distance += 10 * LINK;
+    }
+    for number in 0..20 {
+        spread(&mut cluster, &[number]);
+        if hops(&cluster).iter().all(|&(from, _)| from == 0) {
+            break;
+        }
+    }
+    assert_eq!(stats(&cluster, 0).pieces_off_paths, 2, "a pause has begun");
+    cluster.distances = healthy;
+    let on_paths = stats(&cluster, 0).pieces_on_paths;
+    for number in 0..2 {
+        cluster.run_for(60 * SECOND);
+        spread(&mut cluster, &[number]);
+    }
+    assert_eq!(stats(&cluster, 0).pieces_on_paths, on_paths + 1);
 }
 
 #[test]
@@ -226,10 +320,33 @@ fn a_forged_subtree_causes_one_copy_for_each_region_at_most() {
 }
 
 #[test]
+fn a_forged_subtree_gives_a_member_of_a_wide_region_one_copy_at_most() {
+    let mut cluster = chain_of(SHORT_LINK, |_| true);
+    spread(&mut cluster, b"second");
+    let [scope, victim_span] = [1, 3].map(|index| last_span(&cluster, index));
+    let victim @ [region, a, b] = *victim_span.first_chunk().unwrap();
+    let in_all_regions = (0..64).map(|step| ([region.wrapping_add(step), a, b], 0));
+    let as_a_chain = in_all_regions.clone().zip((0..64).rev()).map(|((stop, _), it)| (stop, it));
+    let forgeries = [
+        (scope, Vec::from_iter(in_all_regions), 1),
+        (scope, Vec::from_iter(as_a_chain), 1),
+        (scope, vec![(victim, 0), (victim, 0)], 0),
+        (scope, vec![(victim, 0), ([region, 0, 0], 0)], 0),
+        (victim_span, vec![(victim, 0)], 0),
+    ];
+    for ((span, subtree, expected), serial) in forgeries.into_iter().zip(0..) {
+        clear(&mut cluster);
+        cluster.hear(1, 0, &forge_piece(serial, span, &subtree));
+        cluster.run_for(SECOND / 10);
+        assert_eq!(hops(&cluster), vec![(1, 3); expected], "forgery {serial}");
+    }
+}
+
+#[test]
 fn a_replayed_subtree_is_followed_a_few_times_at_most() {
     let mut cluster = chain(|_| true);
     let mut packet = forge_subtree(&cluster, 0, &[(2, 2), (3, 1), (4, 0)]);
-    let ticket_at = packet.windows(3).position(|bytes| bytes == b"RM\x1b").unwrap() + 6;
+    let ticket_at = packet.windows(3).position(|bytes| bytes == PIECE).unwrap() + 6;
     for ticket in 0..100 {
         packet[ticket_at] = ticket;
         cluster.hear(1, 0, &packet);
@@ -337,16 +454,21 @@ fn every_broadcast_arrives_once_on_drawn_chains_and_rings() {
     ];
     let changes = prop::collection::vec((change, 0..9_usize, 0..2_500_usize), 10..30);
     let follows = prop::collection::vec(prop::bool::weighted(0.8), 9);
-    let network = (5..10_usize, any::<bool>(), prop::sample::select(&[0, 0, 50, 15][..]));
+    let link = prop::sample::select(&[LINK, SHORT_LINK][..]);
+    let network = (5..10_usize, link, any::<bool>(), prop::sample::select(&[0, 0, 50, 15][..]));
     let mut config = ProptestConfig { failure_persistence: None, ..ProptestConfig::default() };
     if std::env::var_os("PROPTEST_CASES").is_none() {
         config.cases = if crate::is_whole() { 200 } else { 24 };
     }
     let (cases, with_paths) = (config.cases, Cell::new(0));
     let result = TestRunner::new(config).run(&(network, follows, changes), |case| {
-        let ((size, is_ring, lose_one_in), follows, changes) = case;
-        let hops = |apart: usize| if is_ring { apart.min(size - apart) } else { apart };
-        let mut cluster = distant(size, hops, |index| index == 0 || follows[index]);
+        let ((size, link, is_ring, lose_one_in), follows, changes) = case;
+        let hops = |apart: u32| if is_ring { apart.min(size as u32 - apart) } else { apart };
+        let mut cluster = distant(
+            size,
+            |from, to| link * hops(from.abs_diff(to)),
+            |index| index == 0 || follows[index],
+        );
         cluster.lose_one_in = lose_one_in;
         write_through(&mut cluster, &changes);
         with_paths.set(with_paths.get() + u32::from(stats(&cluster, 0).pieces_on_paths > 0));

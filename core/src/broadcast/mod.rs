@@ -125,7 +125,9 @@ impl Broadcast {
         if Strategy::of_node(old) != Strategy::of_node(new) || new.gossip_interval.is_none() {
             self.window = Window::default();
         }
-        if new.relays() && self.relay.is_none() {
+        if let Some(route) = &mut self.relay {
+            route.set_params(new);
+        } else if new.relays() {
             self.relay = Some(Box::new(RelayRoute::new(self.relay_seed, new)));
         }
     }

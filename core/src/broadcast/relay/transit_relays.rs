@@ -36,13 +36,19 @@ fn boot_of(record: &Record) -> Option<BootEpoch> {
 }
 
 impl TransitRelays {
-    /// Forgets the members that have gone or restarted.
-    pub(super) fn retain_members(&mut self, table: &Table) {
+    /// Forgets the members that have gone or restarted. Returns those that had accepted subtrees before a restart.
+    pub(super) fn retain_members(&mut self, table: &Table) -> Vec<MemberId> {
+        let mut restarted = Vec::new();
         self.support.retain(|&member, support| {
-            table.get(member).filter(|record| record.state.is_live()).is_some_and(
-                |record| !matches!(*support, Support::Confirmed(boot) if boot != boot_of(record)),
-            )
+            let Some(record) = table.get(member).filter(|it| it.state.is_live()) else {
+                return false;
+            };
+            let has_restarted =
+                matches!(*support, Support::Confirmed(boot) if boot != boot_of(record));
+            restarted.extend(has_restarted.then_some(member));
+            !has_restarted
         });
+        restarted
     }
 
     /// Records that a member has answered a survey with its distance vector.
@@ -50,12 +56,13 @@ impl TransitRelays {
         self.support.insert(member, Support::Confirmed(table.get(member).and_then(boot_of)));
     }
 
-    pub(super) fn accepts_subtrees(&self, table: &Table, member: MemberId) -> bool {
+    /// Returns whether a member may get a subtree. `is_landmark` says whether the member represents its stop.
+    pub(super) fn accepts_subtrees(&self, member: MemberId, is_landmark: bool) -> bool {
         match self.support.get(&member) {
             Some(support) => matches!(support, Support::Confirmed(_)),
-            // The origin puts regions only behind an anchor that has answered its survey. If each hop asked again, a chain
+            // The origin puts stops only behind a landmark that has answered its survey. If each hop asked again, a chain
             // would need one piece for each hop to form.
-            None => table.get(member).is_some_and(Record::is_anchor),
+            None => is_landmark,
         }
     }
 

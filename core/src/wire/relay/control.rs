@@ -11,7 +11,10 @@ use crate::wire::paths::Distance;
 use crate::wire::{DecodeError, Full, Reader, Sink};
 
 /// The channel that makes a ping a survey.
-const SURVEY: Channel = Channel(1);
+///
+/// Release 0.1.9 uses the channel 1 for its surveys, and has other subtrees. Each release answers the other's surveys with a pong,
+/// so neither sends the other a subtree.
+const SURVEY: Channel = Channel(2);
 
 /// A message of the relay route that carries no payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +27,7 @@ pub(crate) enum RelayControl<'a> {
     Ping(u32),
     /// Answers a ping with its number.
     Pong(u32),
-    /// A ping that also asks for the recipient's round trips to the anchors.
+    /// A ping that also asks for the recipient's round trips to its nearest landmarks.
     Survey(u32),
     /// Answers a survey with its number, and shows that the sender accepts subtrees.
     DistanceVector { number: u32, distances: Entries<'a, Distance> },
@@ -79,7 +82,7 @@ impl<'a> RelayControl<'a> {
                 age_ms: body.u32(WHAT)?,
                 origin: body.rest(),
             }),
-            10 => Self::DistanceVector {
+            12 => Self::DistanceVector {
                 number: body.u32(WHAT)?,
                 distances: Entries::decode(body.rest())?,
             },
@@ -104,7 +107,7 @@ impl<'a> RelayControl<'a> {
             }
             Self::Detour { status: FeedStatus::Progress(_), .. } => (8, 0),
             Self::FeedStart(_) => (9, 0),
-            Self::DistanceVector { .. } => (10, 0),
+            Self::DistanceVector { .. } => (12, 0),
         };
         Header::put(sink, KIND_CONTROL, flags, Channel(channel))?;
         match self {

@@ -24,7 +24,7 @@
 //! cannot reach, and 3 is the whole cluster. Flag 8 marks a piece that answers a request.
 //!
 //! All other messages have kind 12. Their channel is 0, except that a heartbeat has a hash of its recipient's name there,
-//! and a survey has 1. Their flags select the message:
+//! and a survey has 2. Their flags select the message:
 //!
 //! | flags | message | body |
 //! |---|---|---|
@@ -36,7 +36,8 @@
 //! | 5 | offers | for each: feed (8), first serial (4), end serial (4), age of the newest in tenths of a second (1) |
 //! | 6 | request | a feed, and for each range: first serial, number of serials, first byte, end byte (4 each) |
 //! | 7, 8 | heartbeat, progress by way of a third member | the final recipient's key (4), and the body of flags 3 or 4 |
-//! | 10, 11 | distance vector, piece with a subtree | see [`paths`](super::paths) |
+//! | 10, 11 | reserved, because release 0.1.9 uses them and the channel 1 for its paths | |
+//! | 12, 13 | distance vector, piece with a subtree | see [`paths`](super::paths) |
 //!
 //! Heartbeats and progress reports differ from pings and pongs by their length.
 //!
@@ -68,7 +69,7 @@ pub(super) const KIND_PIECE: u8 = 11;
 pub(super) const KIND_CONTROL: u8 = 12;
 
 /// The flags of the control message that wraps a piece in a subtree.
-pub(super) const WITH_SUBTREE: u8 = 11;
+pub(super) const WITH_SUBTREE: u8 = 13;
 
 const WHAT: &str = "message of the relay route";
 

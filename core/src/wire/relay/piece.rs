@@ -26,6 +26,11 @@ impl Span {
     pub(crate) const fn contains(self, key: u32) -> bool {
         key.wrapping_sub(self.first) <= self.last.wrapping_sub(self.first)
     }
+
+    /// Returns whether a member can belong to both spans.
+    pub(crate) const fn overlaps(self, other: Self) -> bool {
+        self.region == other.region && (self.contains(other.first) || other.contains(self.first))
+    }
 }
 
 /// The members to which the recipient of a piece must deliver that piece.
@@ -47,7 +52,7 @@ pub(crate) enum Scope {
 pub(crate) struct Piece<'a> {
     pub(crate) ticket: Ticket,
     pub(crate) scope: Scope,
-    /// The further regions to which the recipient must deliver the piece. Only a span has them.
+    /// The further stops to which the recipient must deliver the piece. Only a span has them.
     pub(crate) subtree: Subtree<'a>,
     pub(crate) position: Position,
     /// Number of broadcasts in the piece. A piece with several is a [`bundle`], whose bytes are a list of entries.
@@ -122,8 +127,8 @@ impl<'a> Piece<'a> {
         let out_of_range = DecodeError::OutOfRange { what: WHAT };
         let piece = Self::read(Header::read(body.rest())?.filter(is_piece).ok_or(out_of_range)?)?;
         match piece.scope {
-            // A region that is in both the scope and the subtree would get the piece twice.
-            Scope::Span(span) if subtree.regions().all(|region| region != span.region) => {
+            // A member that is in both the scope and the subtree would get the piece twice.
+            Scope::Span(span) if !subtree.stops().any(|stop| stop.span().overlaps(span)) => {
                 Ok(Self { subtree, ..piece })
             }
             _ => Err(out_of_range),

@@ -45,16 +45,18 @@ fn a_piece_has_these_bytes() {
 }
 
 #[test]
-fn a_subtree_wraps_a_span_of_another_region() {
-    let wrapped = Piece { subtree: Subtree(&[5, 9, 1, 6, 9, 0]), ..piece(0, 2) };
+fn a_subtree_wraps_a_span_that_overlaps_none_of_its_stops() {
+    let wrapped = Piece { subtree: Subtree(&[5, 0, 0, 9, 1, 8, 0, 2, 9, 0]), ..piece(0, 2) };
     let bytes = encoded(|bytes| wrapped.encode(bytes));
     let plain = encoded(|bytes| piece(0, 2).encode(bytes));
-    let head = b"RM\x1c\x0b\0\0\x02\x05\x09\x01\x06\x09\0";
+    let head = b"RM\x1c\x0d\0\0\x02\x05\0\0\x09\x01\x08\0\x02\x09\0";
     assert_eq!((&bytes, wrapped.subtree.overhead()), (&[head, &plain[..]].concat(), head.len()));
     assert_eq!(UserMessage::decode(&bytes), Ok(UserMessage::Piece(wrapped)));
     assert!(UserMessage::decode(&[head, &bytes[..]].concat()).is_err(), "subtrees do not nest");
-    let span = Span { region: 6, first: 0, last: 0 };
-    for scope in [Scope::Span(span), Scope::Detour(span), Scope::Cluster, Scope::Recipient] {
+    let span = |region, first, last| Span { region, first, last };
+    let overlapping = [span(5, 0, 0), span(8, 0x2_ffff, 0x3_0000), span(8, u32::MAX, 0x2_0000)];
+    let others = [Scope::Detour(span(6, 0, 0)), Scope::Cluster, Scope::Recipient];
+    for scope in overlapping.map(Scope::Span).into_iter().chain(others) {
         let bytes = encoded(|bytes| Piece { scope, ..wrapped }.encode(bytes));
         assert!(UserMessage::decode(&bytes).is_err(), "{scope:?}");
     }
@@ -64,12 +66,21 @@ fn a_subtree_wraps_a_span_of_another_region() {
 fn a_survey_and_its_answer_have_these_bytes() {
     let vector = RelayControl::DistanceVector { number: 7, distances: Entries::none() };
     for (message, expected) in [
-        (RelayControl::Survey(7), b"RM\x1c\x03\0\x01\0\0\0\x07"),
-        (vector, b"RM\x1c\x0a\0\0\0\0\0\x07"),
+        (RelayControl::Survey(7), b"RM\x1c\x03\0\x02\0\0\0\x07"),
+        (vector, b"RM\x1c\x0c\0\0\0\0\0\x07"),
     ] {
         assert_eq!(encoded(|bytes| message.encode_head(bytes)), expected);
         assert_eq!(UserMessage::decode(expected), Ok(UserMessage::Relay(message)));
     }
+}
+
+#[test]
+fn the_survey_of_release_0_1_9_is_a_ping_and_its_other_messages_for_paths_are_refused() {
+    let survey = UserMessage::decode(b"RM\x1c\x03\0\x01\0\0\0\x07");
+    assert_eq!(survey, Ok(UserMessage::Relay(RelayControl::Ping(7))));
+    assert!(UserMessage::decode(b"RM\x1c\x0a\0\0\0\0\0\x07\x05\0\x14").is_err());
+    let plain = encoded(|bytes| piece(0, 2).encode(bytes));
+    assert!(UserMessage::decode(&[b"RM\x1c\x0b\0\0\x01\x05\x09\0", &plain[..]].concat()).is_err());
 }
 
 #[test]
