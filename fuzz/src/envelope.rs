@@ -13,7 +13,7 @@ use rumormill::{BootEpoch, Channel, Delivery, EventKind, Mode, StreamInput};
 use super::world::{
     FRIEND, NetworkAction, PLAIN, Setup, World, addr, bytes_of, datagram, sealed_stream,
 };
-use super::{Nodes, assert_never_cut, encoded, relay};
+use super::{Nodes, assert_never_cut, encoded, paths, relay};
 
 /// Maximum length of a user message here: it fits a datagram.
 const USER_LEN_MAX: usize = 4_000;
@@ -29,6 +29,9 @@ pub fn envelope(user: &[u8], nodes: Nodes) {
     leave_intent(user);
     if user.len() > USER_LEN_MAX {
         return;
+    }
+    if !nodes.of([()], user).is_empty() {
+        paths::check_message(user);
     }
     let plain = Setup::plain(Mode::Matching, b"");
     let [_, padded, sealed] = Setup::others(Mode::Matching, b"blue");

@@ -5,7 +5,7 @@
 //! |---|---|---|
 //! | [`packet`] | a datagram | encrypted or compressed it says the same as without; what is decoded encodes to its canonical form and back, whose size follows the input and no claim in it; a refused datagram leaves no trace but in counters; all that the node then sends, it would itself accept |
 //! | [`stream`] | all bytes of a stream | encrypted or compressed they say the same as without; any way to cut them into pieces gives the same result, in the inbox and in the node; the stream is closed exactly once; the answer is a whole message |
-//! | [`envelope`] | a user message | envelope, sections and tag come back byte for byte; a rumour is told once and forwarded as it came, one hop further; a piece is told at most once and unchanged |
+//! | [`envelope`] | a user message | envelope, sections and tag come back byte for byte; a rumour is told once and forwarded as it came, one hop further; a piece is told at most once and unchanged; no subtree gives a member two copies |
 //! | [`roundtrip`] | random bytes | any message, envelope, sections or tag, in any layers, comes back as the same |
 //! | [`node`] | random bytes | three nodes get packets real and forged, the relay route's among them, streams, time, their users; whatever happens they keep their invariants and limits, and never ask to be woken at once |
 //!
@@ -34,6 +34,7 @@ mod draw;
 mod envelope;
 mod node;
 mod packet;
+mod paths;
 mod relay;
 mod roundtrip;
 pub mod seeds;

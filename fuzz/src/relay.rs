@@ -8,11 +8,14 @@ use rumormill::{BootEpoch, EventKind, Incarnation};
 use super::draw::{Draw, NAMES};
 use super::world::{FRIEND, PLAIN, Setup, World, addr, alive, bytes_of, datagram};
 
-const PIECE: &[u8] = b"RM\x1b";
+pub(super) const PIECE: &[u8] = b"RM\x1b";
 const CONTROL: &[u8] = b"RM\x1c";
 const BUNDLE: &[u8] = b"RM\x1e";
 
-const SUBTREE: &[u8] = b"RM\x1c\x0b";
+pub(super) const SUBTREE: &[u8] = b"RM\x1c\x0d";
+
+/// Bytes for each stop of a subtree.
+pub(super) const STOP_LEN: usize = 5;
 
 /// The flag that makes a message of the bundles' kind a segment of a train.
 const SEGMENT: u8 = 16;
@@ -49,7 +52,9 @@ pub(super) fn check_message(user: &[u8], setup: Setup<'_>) {
     // A rumour may wait for earlier ones of its origin.
     world.wake(24);
     let piece = match user.strip_prefix(SUBTREE).filter(|_| setup.follows_paths) {
-        Some([_, _, len, rest @ ..]) => rest.get(3 * usize::from(*len)..).unwrap_or_default(),
+        Some([_, _, len, rest @ ..]) => {
+            rest.get(STOP_LEN * usize::from(*len)..).unwrap_or_default()
+        }
         _ => user,
     };
     let mut told = Vec::new();
@@ -146,14 +151,20 @@ fn draw_piece(draw: &mut Draw<'_>, Numbers { ticket, feed }: Numbers) -> Vec<u8>
     if form >= 0xc0 { draw_segment(draw, &out) } else { out }
 }
 
-/// Draws the bytes that wrap a piece in a subtree of up to three regions, which need not form a tree.
+/// Draws the bytes that wrap a piece in a subtree of up to three stops, which need not form a tree.
 fn draw_subtree(draw: &mut Draw<'_>) -> Vec<u8> {
     let len = 1 + draw.byte() % 3;
     let mut out = [SUBTREE, &[0, 0, len]].concat();
     for later in (0..len).rev() {
-        out.extend([draw.byte() % 4, draw.byte(), draw.byte() % (later + 2)]);
+        out.extend(draw_stop(draw).into_iter().chain([draw.byte(), draw.byte() % (later + 2)]));
     }
     out
+}
+
+/// Draws a whole region, or a member of one.
+fn draw_stop(draw: &mut Draw<'_>) -> [u8; 3] {
+    let [a, b] = if draw.once_in(2) { [0, 0] } else { draw.u16().to_be_bytes() };
+    [draw.byte() % 4, a, b]
 }
 
 /// Draws a segment of a train with up to three segments, which further forgeries of the same length can complete.
@@ -167,7 +178,7 @@ fn draw_segment(draw: &mut Draw<'_>, piece: &[u8]) -> Vec<u8> {
 
 fn draw_control(draw: &mut Draw<'_>, Numbers { ticket, feed }: Numbers) -> Vec<u8> {
     let (kind, channel) =
-        draw.pick(&[(0, 0), (1, 0), (2, 0), (3, 0), (3, 1), (4, 0), (5, 0), (6, 0), (10, 0)]);
+        draw.pick(&[(0, 0), (1, 0), (2, 0), (3, 0), (3, 2), (4, 0), (5, 0), (6, 0), (12, 0)]);
     let mut out = [CONTROL, &[kind, 0, channel]].concat();
     match kind {
         // An ack, a poll, a ping, a survey or a pong, an offer, a distance vector, and a request.
@@ -190,9 +201,11 @@ fn draw_control(draw: &mut Draw<'_>, Numbers { ticket, feed }: Numbers) -> Vec<u
             put_numbers(&mut out, draw, 2);
             out.push(draw.byte());
         }
-        10 => {
+        12 => {
             put_numbers(&mut out, draw, 1);
-            (0..draw.byte() % 4).for_each(|region| out.extend([region, draw.byte(), draw.byte()]));
+            for _ in 0..draw.byte() % 4 {
+                out.extend(draw_stop(draw).into_iter().chain([draw.byte(), draw.byte()]));
+            }
         }
         _ => {
             out.extend(feed);

@@ -210,10 +210,10 @@ pub fn envelope() -> Vec<Seed> {
         seed("piece-acks", b"RM\x1c\x01\0\0\0\0\0\x05\0\x07"),
         seed("piece-offers", b"RM\x1c\x05\0\0\0\0\0\0\0\0\0\x0b\0\0\0\x02\0\0\0\x09\x14"),
         seed("piece-request", b"RM\x1c\x06\0\0\0\0\0\0\0\0\0\x0b\0\0\0\x02\0\0\0\x01\0\0\0\0\0\0\0\x10"),
-        seed("paths-survey", b"RM\x1c\x03\0\x01\0\0\0\x05"),
-        seed("paths-vector", b"RM\x1c\x0a\0\0\0\0\0\x05\0\x01\x90\x07\x03\x20"),
-        seed("paths-subtree", b"RM\x1c\x0b\0\0\x03\x07\x0a\x02\0\x0a\x01\x09\xff\0\
-            RM\x1b\x01\0\x07\0\0\0\x05\0\x01\0\0\0\0\xff\xff\xff\xff\0\0\0\0\0\0\0\x0b\0\0\0\x02\0\0\
+        seed("paths-survey", b"RM\x1c\x03\0\x02\0\0\0\x05"),
+        seed("paths-vector", b"RM\x1c\x0c\0\0\0\0\0\x05\x02\xff\x02\0\xc8\x01\xff\x01\0\xc8\x02\xff\x02\0\xc8"),
+        seed("paths-subtree", b"RM\x1c\x0d\0\0\x03\x01\xff\x01\x0a\x02\x02\0\0\x0a\x01\x09\xff\x01\xff\0\
+            RM\x1b\x01\0\x07\0\0\0\x05\0\0\0\0\0\0\xff\xff\xff\xff\0\0\0\0\0\0\0\x0b\0\0\0\x02\0\0\
             \0\0\0\x05\0\0\0\0\0\0\0\x09\x01\0\0\x05plainnews"),
         seed("bare", b"hello"),
         seed("thesis", b"d\0\0\0\0\0\0\0\0{}"),

@@ -25,6 +25,8 @@ pub(super) const FRIEND: &str = "friend";
 pub(super) const PLAIN: &str = "plain";
 /// A member under suspicion.
 pub(super) const SUSPECT: &str = "suspect";
+/// Further members, which only the checks of paths introduce.
+pub(super) const RELAYS: [&str; 3] = ["relay-1", "relay-2", "relay-3"];
 
 /// Outputs of one drain, far above what any input of a few kilobytes can cause.
 const OUTPUTS_MAX: usize = 10_000;
@@ -40,7 +42,7 @@ pub(super) fn addr(name: &str) -> SocketAddr {
         FRIEND => 2,
         PLAIN => 3,
         SUSPECT => 4,
-        _ => 9,
+        _ => (5..).zip(RELAYS).find(|&(_, relay)| relay == name).map_or(9, |(last, _)| last),
     };
     SocketAddr::from(([10, 0, 0, last], PORT))
 }
