@@ -103,7 +103,9 @@ impl DrawnMesh {
         };
         let (has_zones, abstainer_every) =
             (rng.below(3) == 0, *rng.pick(&[Some(3), Some(5), None]));
-        Self { mesh, has_zones, abstainer_every }
+        // Over links of a quarter of that length, neighbouring sites share a wide region, whose members are stops of their own.
+        let link = mesh.link / *rng.pick(&[1, 4]);
+        Self { mesh: Mesh { link, ..mesh }, has_zones, abstainer_every }
     }
 
     pub(crate) fn zone_of(self, process: usize) -> Option<Zone> {

@@ -8,6 +8,7 @@ use rumormill_sim::Ratio;
 
 use super::{EXIT_BREACH, EXIT_USAGE};
 use crate::crossings::{Case, Condition, Totals, percentile};
+use crate::mesh::Mesh;
 use crate::mesh::Shape::{Chain, Hypercube, Ring};
 
 /// Number of measured broadcasts for each seed.
@@ -24,9 +25,11 @@ pub(super) struct PathsArgs {
     seeds: u64,
 }
 
-fn cases() -> [(&'static str, Case); 16] {
+fn cases() -> [(&'static str, Case); 20] {
     let (healthy, loss) = (Condition::Healthy, |percent| Condition::Loss(Ratio::percent(percent)));
     let crowded = Case { members: 256, ..Case::new(Ring, 16, healthy) };
+    let short =
+        |case: Case| Case { mesh: Mesh { link: Duration::from_millis(2), ..case.mesh }, ..case };
     let jitter = Condition::Jitter(Duration::from_millis(10));
     [
         ("hypercube of 16", Case::new(Hypercube, 16, healthy)),
@@ -36,10 +39,17 @@ fn cases() -> [(&'static str, Case); 16] {
         ("ring of 64, a zone for each member", Case::new(Ring, 64, Condition::Zones)),
         ("ring of 16 sites with 256 members", crowded),
         ("hypercube of 256", Case::new(Hypercube, 256, healthy)),
+        ("ring of 16, short links", short(Case::new(Ring, 16, healthy))),
+        ("ring of 16 sites with 64 members, short links", short(Case { members: 64, ..crowded })),
+        ("ring of 16 sites with 256 members, short links", short(crowded)),
         ("ring of 16, setting off in every fourth", Case::new(Ring, 16, Condition::Mixed)),
         ("chain of 16, 5 % loss", Case::new(Chain, 16, loss(5))),
         ("chain of 16, 10 % loss", Case::new(Chain, 16, loss(10))),
         ("chain of 16, a dead member", Case::new(Chain, 16, Condition::DeadMember)),
+        (
+            "chain of 16, a dead member, short links",
+            short(Case::new(Chain, 16, Condition::DeadMember)),
+        ),
         ("chain of 16, a slow member", Case::new(Chain, 16, Condition::SlowMember)),
         ("chain of 16, a narrow member", Case::new(Chain, 16, Condition::NarrowMember)),
         ("ring of 16, a broken link", Case::new(Ring, 16, Condition::BrokenRing)),

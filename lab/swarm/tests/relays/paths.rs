@@ -56,6 +56,23 @@ fn a_broadcast_crosses_each_link_once_and_takes_no_longer() {
 }
 
 #[test]
+fn a_broadcast_crosses_each_link_once_although_neighbours_share_regions() {
+    let ring = Mesh { shape: Shape::Ring, sites: 16, link: 2 * MS };
+    // From 24 anchors on, even sites that are 20 ms apart share regions.
+    let large = crate::is_whole().then_some(Mesh { sites: 64, link: 10 * MS, ..ring });
+    for mesh in [ring, Mesh { shape: Shape::Chain, ..ring }].into_iter().chain(large) {
+        let case = Case { mesh, members: mesh.sites, condition: Condition::Healthy };
+        let [off, on] = [false, true].map(|is_on| case.measure(is_on, 1, 100));
+        assert_eq!(
+            (on.crossings, on.wrong_deliveries),
+            ((mesh.sites as u64 - 1) * 100, 0),
+            "{mesh}"
+        );
+        assert!(percentile(&on.times, 99) <= percentile(&off.times, 99), "{mesh}");
+    }
+}
+
+#[test]
 fn loss_and_a_dead_or_slow_member_leave_the_p99_of_a_chain_as_it_is() {
     let seeds = if crate::is_whole() { 20 } else { 3 };
     let loss = Condition::Loss(Ratio::percent(5));
