@@ -116,7 +116,7 @@ step_timings() {
     check tests/nat.sh "$KV" 2
     check tests/store.py "$KV" --cut 10
     check tests/upgrade.py "$RELEASED_KV" "$KV" --only upgrade,lossy
-    check tests/paths.py "$KV" traffic
+    check tests/paths.py "$KV" traffic backbone-traffic
 }
 
 # Seventy nodes of the latest release roll to this commit without loss.
@@ -124,7 +124,7 @@ step_large_upgrade() {
     needs released-program
     needs_program release
     check tests/large_upgrade.py "$KV" --from "$RELEASED_KV"
-    check tests/paths.py "$KV" upgrade --from "$RELEASED_KV"
+    check tests/paths.py "$KV" upgrade backbone-faults --from "$RELEASED_KV"
     check tests/cell_backup.py "$KV" previous-release --released "$RELEASED_KV"
 }
 
