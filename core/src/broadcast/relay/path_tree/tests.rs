@@ -86,7 +86,7 @@ fn a_region_that_passes_nothing_on_is_left_to_the_ordinary_plan() {
 #[test]
 fn the_tree_names_each_member_of_a_wide_region_once() {
     let stops = [member(0, 1), member(0, 2), member(0, 3), member(0, 4), member(0, 2)];
-    let mut view = View::of_stops(&Vec::from_iter(stops.into_iter().zip([2, 4, -6, 8, 5])));
+    let mut view = View::of_stops(&Vec::from_iter(stops.into_iter().zip([2, 4, -6, 8, 4])));
     view.landmarks[3].rtt = None;
     assert!(view.current(0).stops().eq([stops[2], stops[0], stops[1], stops[3]]));
     assert_eq!(view.describe(), [[0, 3, 0], [0, 1, 1], [0, 1, 0], [0, 255, 0]]);
