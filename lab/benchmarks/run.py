@@ -11,13 +11,13 @@ import sys
 import time
 from pathlib import Path
 
-from figures import cells, library, links, membership, networks, nodes, page, worlds
+from figures import backbones, cells, library, links, membership, networks, nodes, page, worlds
 from figures.bench import ROOT, TARGET, Bench, BenchmarkError, read_version, report
 from figures.section import Section
 
 SECTIONS = {
     section.name: section
-    for subject in (networks, worlds, links, membership, library, nodes, cells)
+    for subject in (networks, worlds, backbones, links, membership, library, nodes, cells)
     for section in subject.SECTIONS
 }
 
