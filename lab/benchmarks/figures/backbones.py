@@ -83,4 +83,4 @@ def measure_backbones(bench: Bench) -> list[str]:
     ]
 
 
-SECTIONS = [Section("backbones", measure_backbones, minutes=3, is_virtual=True, needs=[TOPOHUB])]
+SECTIONS = [Section("backbones", measure_backbones, minutes=1, is_virtual=True, needs=[TOPOHUB])]
