@@ -20,6 +20,7 @@
 //! | [`control`] | announcements and requests of broadcasts, and maintenance of broadcast trees |
 //! | `relay` | fragments of relayed broadcasts, with their acknowledgements and repair |
 //! | `paths` | distance vectors and subtrees, by which relayed broadcasts follow the network's paths |
+//! | `span` | the ranges of members that `relay` and `paths` name |
 //! | `session` | handshake, batches and acknowledgements of reliable direct messages |
 //! | `speaker` | identification of a sender whose source address is unknown |
 //! | `nearby` | discovery of nearby members, and links with them |
@@ -49,6 +50,7 @@ pub mod serf;
 pub mod serf_coordinate;
 pub mod serf_query;
 pub(crate) mod session;
+mod span;
 pub(crate) mod speaker;
 pub mod stream;
 pub mod tags;

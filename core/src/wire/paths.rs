@@ -22,7 +22,7 @@ use core::time::Duration;
 
 use super::control::Entry;
 use super::envelope::Header;
-use super::relay::Span;
+use super::span::Span;
 use super::{DecodeError, Full, Reader, Sink};
 
 /// Maximum number of stops in a subtree or a distance vector.

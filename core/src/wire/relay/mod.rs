@@ -60,9 +60,10 @@ mod tests;
 pub(crate) use self::ack::{AckEntry, PieceAck};
 pub(crate) use self::control::RelayControl;
 pub(crate) use self::feed_status::{FeedStart, FeedStatus, Heartbeat, Progress};
-pub(crate) use self::piece::{Piece, Scope, Span};
+pub(crate) use self::piece::{Piece, Scope};
 pub(crate) use self::repair::{AnswerLimits, MissingRange, Offer};
 use super::control::Entry;
+pub(crate) use super::span::Span;
 use super::{DecodeError, Full, Reader, Sink};
 
 pub(super) const KIND_PIECE: u8 = 11;

@@ -7,31 +7,12 @@ use crate::identity::Channel;
 use crate::wire::control::Entry;
 use crate::wire::envelope::{Data, Header, decode_data, encode_data};
 use crate::wire::paths::Subtree;
+use crate::wire::span::Span;
 use crate::wire::{DecodeError, Full, Reader, Sink, bundle};
 
 const SCOPE_MASK: u8 = 3;
 const PARTIAL: u8 = 4;
 const REQUESTED: u8 = 8;
-
-/// The members of one region whose keys lie from `first` to `last`, both included. Keys form a ring, so a span with
-/// `last < first` wraps around.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Span {
-    pub(crate) region: u8,
-    pub(crate) first: u32,
-    pub(crate) last: u32,
-}
-
-impl Span {
-    pub(crate) const fn contains(self, key: u32) -> bool {
-        key.wrapping_sub(self.first) <= self.last.wrapping_sub(self.first)
-    }
-
-    /// Returns whether a member can belong to both spans.
-    pub(crate) const fn overlaps(self, other: Self) -> bool {
-        self.region == other.region && (self.contains(other.first) || other.contains(self.first))
-    }
-}
 
 /// The members to which the recipient of a piece must deliver that piece.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
