@@ -15,7 +15,7 @@ use bytes::Bytes;
 use super::Broadcast;
 use super::overlay::ArrivalPath;
 use super::relay::OtherMembers;
-use super::rumor::{Arrival, Rumor, RumorId, RumorKey, Topic, content_key};
+use super::rumor::{Arrival, BootKeys, Rumor, RumorId, RumorKey, Topic, content_key};
 use super::rumors::{DELAY_MAX, SEQUENCE_BLOCK_BITS};
 use super::strategy::Strategy;
 use crate::context::Context;
@@ -258,12 +258,17 @@ impl Broadcast {
             tree: self.overlay.trees.own().filter(|_| cx.params.finds_links()),
         });
         cx.stats.rumors_started += 1;
-        self.rumors.observe(cx.now, rumor.key);
+        let strategy = self.origin_strategy(cx, membership);
+        match (strategy, &id) {
+            (Strategy::Relay, &RumorId::Numbered { ref origin, epoch, sequence }) => self
+                .rumors
+                .observe_run(cx.now, BootKeys::new(origin.as_bytes(), epoch), sequence..=sequence),
+            _ => self.rumors.observe(cx.now, rumor.key),
+        };
         if channel == Channel::BARE {
             // A plain memberlist member may send this payload back without the envelope. Treat that as a duplicate.
             self.rumors.observe(cx.now, content_key(payload));
         }
-        let strategy = self.origin_strategy(cx, membership);
         if strategy != Strategy::Relay || channel == Channel::BARE {
             self.rumors.cache_payload(cx.now, &rumor);
         }

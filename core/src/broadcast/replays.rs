@@ -16,7 +16,7 @@
 use alloc::collections::BTreeMap;
 use core::time::Duration;
 
-use super::rumor::{Rumor, RumorId, numbered_key};
+use super::rumor::{BootKeys, Rumor, RumorId};
 use crate::context::Context;
 use crate::time::Instant;
 
@@ -71,7 +71,7 @@ impl Replays {
 /// memberlist message, which has neither.
 fn boot_and_sequence(id: &RumorId) -> Option<(u64, u64)> {
     let RumorId::Numbered { origin, epoch, sequence } = id else { return None };
-    Some((numbered_key(origin.as_bytes(), *epoch, 0).short().0, *sequence))
+    Some((BootKeys::new(origin.as_bytes(), *epoch).id().short().0, *sequence))
 }
 
 #[cfg(test)]

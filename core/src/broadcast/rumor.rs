@@ -95,18 +95,31 @@ impl RumorKey {
 }
 
 /// Returns the key of a numbered rumour.
+pub(super) fn numbered_key(origin: &[u8], epoch: BootEpoch, sequence: u64) -> RumorKey {
+    BootKeys::new(origin, epoch).key(sequence)
+}
+
+/// The keys of the numbered rumours from one boot of an origin.
 ///
 /// The hashed bytes start with the length of the name, which is never 0. Those of a bare message start with 0, so the
 /// two kinds cannot have the same input.
-pub(super) fn numbered_key(origin: &[u8], epoch: BootEpoch, sequence: u64) -> RumorKey {
-    numbered_keys(origin, epoch)(sequence)
-}
+#[derive(Clone, Copy, Debug)]
+pub(super) struct BootKeys(hash::AgreedPrefix);
 
-/// Returns the function that maps the sequence numbers of one boot to their [keys](numbered_key).
-pub(super) fn numbered_keys(origin: &[u8], epoch: BootEpoch) -> impl Fn(u64) -> RumorKey {
-    let name_len = u8::try_from(origin.len()).unwrap_or(u8::MAX);
-    let prefix = hash::AgreedPrefix::new(&[&[name_len], origin, &epoch.0.to_be_bytes()]);
-    move |sequence| RumorKey(prefix.finish(&sequence.to_be_bytes()))
+impl BootKeys {
+    pub(super) fn new(origin: &[u8], epoch: BootEpoch) -> Self {
+        let name_len = u8::try_from(origin.len()).unwrap_or(u8::MAX);
+        Self(hash::AgreedPrefix::new(&[&[name_len], origin, &epoch.0.to_be_bytes()]))
+    }
+
+    pub(super) fn key(self, sequence: u64) -> RumorKey {
+        RumorKey(self.0.finish(&sequence.to_be_bytes()))
+    }
+
+    /// Returns a hash that identifies the boot.
+    pub(super) fn id(self) -> RumorKey {
+        self.key(0)
+    }
 }
 
 /// The key of a bare user message.

@@ -5,11 +5,12 @@
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
+use core::ops::RangeInclusive;
 use core::time::Duration;
 
 use super::payload_cache::PayloadCache;
 use super::rumor::{
-    Arrival, Rumor, RumorId, RumorKey, ShortId, Source, Topic, came_bare, content_key, numbered_key,
+    Arrival, BootKeys, Rumor, RumorId, RumorKey, ShortId, Source, Topic, came_bare, content_key,
 };
 use super::seen::SeenCache;
 use crate::config::Params;
@@ -71,7 +72,8 @@ impl Rumors {
     /// Allocates the id for a new rumour of this node.
     pub(super) fn next_id(&mut self, origin: &NodeName, epoch: BootEpoch) -> RumorId {
         // Skip ids that are already known. An earlier node with the same name and epoch may have used them.
-        while self.seen.contains(numbered_key(origin.as_bytes(), epoch, self.next_sequence)) {
+        let boot = BootKeys::new(origin.as_bytes(), epoch);
+        while self.has_seen(boot, self.next_sequence) {
             self.next_sequence += 1;
         }
         let sequence = self.next_sequence;
@@ -96,9 +98,19 @@ impl Rumors {
         self.seen.observe(now, key)
     }
 
-    /// Returns whether a rumour was received or started before.
-    pub(super) fn has_seen(&self, key: RumorKey) -> bool {
-        self.seen.contains(key)
+    /// Marks consecutive ids of the relay route as seen. Returns `false` and marks none of them, unless all are new.
+    pub(super) fn observe_run(
+        &mut self,
+        now: Instant,
+        boot: BootKeys,
+        sequences: RangeInclusive<u64>,
+    ) -> bool {
+        self.seen.observe_run(now, boot, sequences)
+    }
+
+    /// Returns whether a numbered rumour was received or started before.
+    pub(super) fn has_seen(&self, boot: BootKeys, sequence: u64) -> bool {
+        self.seen.contains_any(boot, sequence..=sequence)
     }
 
     /// Returns whether a rumour is so old that this node may have received it before, and forgotten its id since.
@@ -148,7 +160,7 @@ impl Rumors {
     }
 
     /// Returns whether a rumour with this short id was received or started before.
-    pub(crate) fn knows(&self, id: ShortId) -> bool {
+    pub(crate) fn knows(&mut self, id: ShortId) -> bool {
         self.seen.contains_short(id)
     }
 
@@ -290,6 +302,7 @@ pub(super) fn is_stale(rumor: &Rumor, now: Instant, params: &Params) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::broadcast::rumor::numbered_key;
     use crate::config::Config;
 
     #[test]

@@ -67,7 +67,7 @@ impl Overlay {
     pub(super) fn on_announced(
         &mut self,
         cx: &mut Context,
-        rumors: &Rumors,
+        rumors: &mut Rumors,
         source: AnnouncementSource,
         entry: Announced,
     ) {
@@ -107,7 +107,7 @@ impl Overlay {
     }
 
     /// Handles an IDONTWANT, by which a neighbour reports that it already has a rumour.
-    pub(super) fn on_unwanted(&mut self, rumors: &Rumors, id: ShortId, link: LinkId) {
+    pub(super) fn on_unwanted(&mut self, rumors: &mut Rumors, id: ShortId, link: LinkId) {
         match self.broadcasts.get_mut(id) {
             Some(broadcast) => broadcast.known_by.insert(link),
             None if !rumors.knows(id) => self.note_unwanted(id, link),

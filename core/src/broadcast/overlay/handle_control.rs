@@ -46,7 +46,7 @@ impl Broadcast {
             Control::IHave { answer, fetch, passed, entries } => {
                 let source = AnnouncementSource { from, link, answer, fetch, passed };
                 for entry in entries.iter() {
-                    self.overlay.on_announced(cx, &self.rumors, source, entry);
+                    self.overlay.on_announced(cx, &mut self.rumors, source, entry);
                 }
                 self.release_confirmed(cx);
             }
@@ -62,14 +62,13 @@ impl Broadcast {
             Control::IDontWant { ids } => {
                 let Some(link) = link else { return };
                 for id in ids.iter() {
-                    self.overlay.on_unwanted(&self.rumors, ShortId(id), link);
+                    self.overlay.on_unwanted(&mut self.rumors, ShortId(id), link);
                 }
             }
             Control::Digest { answer, whole, entries } => {
                 let wants =
                     answer.then_some(if whole { DigestScope::Whole } else { DigestScope::Hot });
-                let (cx, rumors) = (cx, &self.rumors);
-                self.overlay.on_digest(cx, rumors, from, link, wants, entries);
+                self.overlay.on_digest(cx, &mut self.rumors, from, link, wants, entries);
             }
             Control::Pull { later: true, ids } => {
                 self.overlay.on_lacking(cx, from, ids);

@@ -189,6 +189,10 @@ impl MissingRumors {
         Some(missing)
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.missing.is_empty()
+    }
+
     /// Extends all deadlines after a pause of the local process, during which answers may have arrived.
     pub(crate) fn postpone(&mut self, by: Duration) {
         self.due.clear();

@@ -271,7 +271,7 @@ impl Overlay {
     pub(super) fn on_digest(
         &mut self,
         cx: &mut Context,
-        rumors: &Rumors,
+        rumors: &mut Rumors,
         from: SocketAddr,
         link: Option<LinkId>,
         wants: Option<DigestScope>,

@@ -27,13 +27,14 @@ use crate::broadcast::Broadcast;
 use crate::broadcast::gossip::{NewRumor, Route};
 use crate::broadcast::overlay::ArrivalPath;
 use crate::broadcast::relay::{Bundle, OtherMembers, PieceSource};
-use crate::broadcast::rumor::{Arrival, Rumor};
+use crate::broadcast::rumor::{Arrival, BootKeys, Rumor};
 use crate::context::Context;
 use crate::identity::Channel;
 use crate::membership::Membership;
 use crate::output::Output;
 use crate::streams::Streams;
 use crate::wire::bundle::{BundleEntry, Segment};
+use crate::wire::envelope::Data;
 use crate::wire::packet::PacketWriter;
 use crate::wire::relay::{Piece, Position, RelayControl};
 use crate::wire::tags::Place;
@@ -93,7 +94,7 @@ impl Broadcast {
         piece: &Piece<'_>,
     ) -> Vec<NewRumor> {
         self.reconcile_if_stale(cx, membership, streams);
-        let (table, now, mut has_bare) = (membership.table(), cx.now, false);
+        let (table, now) = (membership.table(), cx.now);
         let known_origin = |name: &[u8]| table.find(name).and_then(|id| table.name_of(id));
         let from = source.from;
         let first = Arrival::numbered(&piece.data, None, from);
@@ -103,23 +104,38 @@ impl Broadcast {
             head: Arc::new(Rumor { payload: source.keep_payload(piece), ..head }),
             count: piece.count,
         };
-        let are_new = route.on_bundle(
-            cx,
-            table,
-            source,
-            piece,
-            |key, BundleEntry { channel, payload, .. }| {
-                has_bare |= channel == Channel::BARE;
+        let mut are_new = route.find_lacking(now, table, piece);
+        let Data { origin, epoch, sequence, payload, .. } = piece.data;
+        let boot = BootKeys::new(origin, epoch);
+        let (has_bare, last_offset) =
+            BundleEntry::read_all(payload).fold((false, 0), |(has_bare, _), entry| {
+                (has_bare || entry.channel == Channel::BARE, entry.sequence_offset)
+            });
+        // Usually the broadcasts have consecutive numbers, and no other route has brought or announced any of them.
+        let is_new_run = last_offset == piece.count - 1
+            && !has_bare
+            && !are_new.contains(&false)
+            && self.overlay.missing.is_empty()
+            && self.rumors.observe_run(now, boot, sequence..=sequence + u64::from(last_offset));
+        if !is_new_run {
+            let entries = BundleEntry::read_all(payload).zip(&mut are_new);
+            for (BundleEntry { channel, sequence_offset, payload }, is_new) in
+                entries.filter(|it| *it.1)
+            {
+                let key = boot.key(sequence + u64::from(sequence_offset));
                 self.overlay.missing.remove(key.short());
-                self.rumors.observe_in_either_form(now, &Arrival { key, channel, payload, ..first })
-            },
-        );
+                *is_new = self
+                    .rumors
+                    .observe_in_either_form(now, &Arrival { key, channel, payload, ..first });
+            }
+        }
+        route.on_bundle(cx, table, source, piece, !are_new.contains(&true));
         // Replays are recorded singly, and so are the broadcasts that members outside the route may need.
         if !are_new.contains(&false)
             && !has_bare
             && self.overlay.unlinked.is_empty()
             && !self.replays.is_too_old(now, &bundle.head)
-            && piece.data.origin != membership.me().name.as_bytes()
+            && origin != membership.me().name.as_bytes()
         {
             route.accept(cx, piece.position, Some((bundle, from)));
             return Vec::new();
@@ -157,11 +173,16 @@ impl Broadcast {
         self.reconcile_if_stale(cx, membership, streams);
         let route = self.relay.as_mut()?;
         let arrival = Arrival::numbered(&piece.data, None, source.from);
-        let is_known = self.rumors.has_seen(arrival.key);
+        let Data { origin, epoch, sequence, .. } = piece.data;
+        let boot = BootKeys::new(origin, epoch);
+        let is_known = self.rumors.has_seen(boot, sequence);
         let payload =
             route.on_piece(cx, membership.table(), source, piece, (arrival.key, is_known))?;
-        let is_first =
-            self.rumors.observe_in_either_form(cx.now, &Arrival { payload: &payload, ..arrival });
+        let is_first = if arrival.channel == Channel::BARE {
+            self.rumors.observe_in_either_form(cx.now, &Arrival { payload: &payload, ..arrival })
+        } else {
+            self.rumors.observe_run(cx.now, boot, sequence..=sequence)
+        };
         let empty = Arrival { payload: &[], ..arrival };
         let table = membership.table();
         let known_origin = |name: &[u8]| table.find(name).and_then(|id| table.name_of(id));
