@@ -43,6 +43,12 @@ impl fmt::Debug for ReceiveQueue {
 }
 
 impl ReceiveQueue {
+    /// Returns whether the next datagram needs no system call.
+    #[must_use]
+    pub const fn has_unread(&self) -> bool {
+        self.unread.is_some()
+    }
+
     /// Takes the next datagram with its sender. If the queue is empty, it first calls `read`, and returns any error.
     pub fn pop(
         &mut self,

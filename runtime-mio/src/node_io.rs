@@ -273,9 +273,10 @@ impl<S: DatagramSocket> NodeIo<S> {
     /// Only pieces of the relay route are batched. A flood that reads two copies at once would forward fewer, so the
     /// copies that an experiment counts would depend on the load of the machine.
     pub(crate) fn receive_batch(&mut self, common: &mut Common) -> usize {
+        let mut now = None;
         for count in 0..RECEIVE_BATCH_MAX {
             let pieces = self.node.stats().pieces_received;
-            if !self.receive(common) {
+            if !self.receive(common, &mut now) {
                 return count;
             }
             if self.node.stats().pieces_received == pieces {
@@ -286,15 +287,19 @@ impl<S: DatagramSocket> NodeIo<S> {
     }
 
     /// Reads a datagram and passes it to the node. Returns `false` if there is none, or the node must be polled first.
-    fn receive(&mut self, common: &mut Common) -> bool {
+    ///
+    /// The datagrams of one system call share the time `now`.
+    fn receive(&mut self, common: &mut Common, now: &mut Option<Instant>) -> bool {
         if !self.can_receive() {
             return false;
         }
+        now.take_if(|_| !self.udp.has_unread());
         match self.udp.receive() {
             None => return false,
             Some(ReceiveOutcome::Error) => common.stats.receive_errors += 1,
             Some(ReceiveOutcome::Datagram { packet, from }) => {
-                self.guess.handle_packet(&mut self.node, common.clock.now(), from, packet);
+                let now = *now.get_or_insert_with(|| common.clock.now());
+                self.guess.handle_packet(&mut self.node, now, from, packet);
                 self.on_called();
             }
         }

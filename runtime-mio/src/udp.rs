@@ -87,6 +87,10 @@ impl<S: DatagramSocket> UdpPort<S> {
         self.is_readable
     }
 
+    pub(crate) const fn has_unread(&self) -> bool {
+        self.incoming.has_unread()
+    }
+
     pub(crate) const fn set_readable(&mut self) {
         self.is_readable = true;
     }
