@@ -133,10 +133,12 @@ impl Node {
 
     fn on_user(&mut self, from: SocketAddr, bytes: &[u8], answers: &mut Answers) {
         let message = UserMessage::decode(bytes);
-        answers.needs_sender |= !matches!(
-            message,
-            Ok(UserMessage::Bare | UserMessage::Speaker(_) | UserMessage::TableDigest(_))
-        );
+        answers.needs_sender |= match &message {
+            Ok(UserMessage::Bare | UserMessage::Speaker(_) | UserMessage::TableDigest(_)) => false,
+            // One lookup and one query suffice for a train.
+            Ok(UserMessage::Segment(segment)) => segment.index == 0,
+            _ => true,
+        };
         let speaker = self.membership.resolve_source(from);
         match message {
             Ok(UserMessage::Bare) => self.on_bare(speaker, bytes),
