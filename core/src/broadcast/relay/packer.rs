@@ -92,6 +92,10 @@ impl Packer {
         let first =
             BundleEntry { channel: first.channel, sequence_offset: 0, payload: &first.bytes };
         let unwritten = self.entries.is_empty().then_some(first);
+        if unwritten.is_some() {
+            // Growing step by step would copy a long bundle several times.
+            self.entries.reserve_exact(self.room);
+        }
         for entry in
             unwritten.into_iter().chain([BundleEntry { channel, sequence_offset, payload }])
         {
