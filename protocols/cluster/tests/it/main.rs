@@ -1,5 +1,6 @@
 //! The protocols among members in the simulator, without any other runtime.
 
+mod example;
 mod machines;
 mod maps;
 mod members;
