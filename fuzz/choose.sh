@@ -17,7 +17,7 @@ find "corpus/$target" -type f -regextype posix-egrep -regex '.*/[0-9a-f]{40}' \
     -exec mv {} "$work/all/" \;
 cp -n "$found"/* "$work/all/"
 case $target in
-    network | store | cell | disk | group) features=${target/disk/cell} ;;
+    network | store | cell | disk | group | cluster) features=${target/disk/cell} ;;
     *) features= ;;
 esac
 cargo +nightly fuzz run --sanitizer none --features "$features" "$target" "$work/none" "corpus/$target" "$work/all" -- \
