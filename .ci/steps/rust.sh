@@ -35,9 +35,9 @@ step_foreign_test() {
     done
 }
 
-# The examples run on std's sockets, tokio, threads and mio.
+# The examples run on std's sockets, tokio, threads, mio and smol. In full, a tokio member of the latest release joins them.
 step_runtimes() {
-    local example
+    local example released=()
     needs build
     check core/tests/two_std_members.sh "$DEBUG_DIR/examples/std_udp"
     "$DEBUG_DIR/examples/two_members" >/dev/null
@@ -46,6 +46,11 @@ step_runtimes() {
     done
     check tests/own_loop.py "$DEBUG_DIR/examples/own_loop"
     check runtime-tokio/tests/service.sh "$DEBUG_DIR/examples/service"
+    if is_whole; then
+        build_released_member "$OUT/released-member"
+        released=(--released "$OUT/released-member")
+    fi
+    check tests/mixed_runtimes.py "$DEBUG_DIR/examples/flags" "${released[@]}"
 }
 
 # The Rust tutorial and the README's section on linking the core work as written.

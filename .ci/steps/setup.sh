@@ -71,21 +71,36 @@ step_release() {
 
 RELEASED_KV=$CACHE/kv-demo-${RELEASES[0]}
 
+unpack_release() { # COMMIT DIRECTORY
+    needs history
+    mkdir -p "$2" "$CACHE"
+    git archive "$1" | tar -x -C "$2"
+    # Optimising our crates would take most of the build's time, and the upgrade tests put little load on them.
+    sed -i '/^\[profile\.dev\.package\]/,/^\[/{/^rumormill/d}' "$2/Cargo.toml"
+}
+
 # Builds the program of a release without the lab, once on each machine.
 build_release() { # COMMIT
     local commit=$1
     local sources=$OUT/release-$commit program=$CACHE/kv-demo-$commit
     if [ -x "$program" ]; then return; fi
-    needs history
-    mkdir -p "$sources" "$CACHE"
-    git archive "$commit" | tar -x -C "$sources"
-    # Optimising our crates would take most of the build's time, and the upgrade tests put little load on them.
-    sed -i '/^\[profile\.dev\.package\]/,/^\[/{/^rumormill/d}' "$sources/Cargo.toml"
+    unpack_release "$commit" "$sources"
     # With its own target directory, the build neither waits for other builds nor replaces the program under test.
     CARGO_PROFILE_DEV_DEBUG=0 cargo build --locked --manifest-path "$sources/Cargo.toml" --target-dir "$sources/target" \
         --package kv-demo --bin kv-demo --no-default-features
     cp "$sources/target/debug/kv-demo" "$program.new"
     mv "$program.new" "$program"
+    rm -r "$sources"
+}
+
+# Builds today's source of the tokio member `flags_member` against the libraries of the latest release.
+build_released_member() { # PROGRAM
+    local sources=$OUT/member-${RELEASES[0]}
+    unpack_release "${RELEASES[0]}" "$sources"
+    cp runtime-tokio/tests/programs/flags_member.rs "$sources/runtime-tokio/examples/released_member.rs"
+    cargo build --locked --manifest-path "$sources/Cargo.toml" --target-dir "$sources/target" \
+        --package rumormill-tokio --example released_member
+    mv "$sources/target/debug/examples/released_member" "$1"
     rm -r "$sources"
 }
 
