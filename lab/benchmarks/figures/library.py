@@ -59,7 +59,7 @@ def measure_requests(bench: Bench) -> list[str]:
     output = bench.run("cargo bench --locked -p rumormill-tokio --bench requests", directory=ROOT)
     rows = [
         [callers, threads, format_rate(float(echoes)), format_rate(float(requests)), ratio]
-        for callers, threads, echoes, requests, ratio in read_rows(output)
+        for callers, threads, echoes, requests, ratio, _on_mio in read_rows(output)
     ]
     return [format_table(["Callers", "Threads", "TCP echoes per second", "Requests per second", "Ratio (range)"], rows)]
 
