@@ -9,7 +9,7 @@
 //! | [`roundtrip`] | random bytes | any message, envelope, sections or tag, in any layers, comes back as the same |
 //! | [`node`] | random bytes | three nodes get packets real and forged, the relay route's among them, streams, time, their users; whatever happens they keep their invariants and limits, and never ask to be woken at once |
 //!
-//! Five more targets need other crates, and so a feature: `--features store`, or `--all-features`. Their checks stand
+//! Six more targets need other crates, and so a feature: `--features store`, or `--all-features`. Their checks stand
 //! elsewhere, and tests of those crates run them too:
 //!
 //! | target | an input is | checked by |
@@ -18,6 +18,7 @@
 //! | `store` | a message to a node's store | `protocols/store/tests/it/fuzzed.rs` |
 //! | `cell`, `disk` | messages to a server of a cell, and what its disk holds | `server/cell/tests/state/fuzzed.rs` |
 //! | `group` | random bytes: three members elect a leader or send each other messages | `protocols/group/tests/fuzzed/runs.rs` |
+//! | `cluster` | random bytes: three members use `Protocols`, crash, and send damaged messages | `protocols/cluster/tests/it/fuzzed/runs.rs` |
 //!
 //! Whole nodes cost far more than decoding does, and a fuzzer sees more if only some inputs go to
 //! them: [`Nodes`].
