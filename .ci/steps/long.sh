@@ -203,7 +203,7 @@ use_packages() {
     ln -s "$CARGO_TARGET_DIR" "$OUT/packing/target"
     CARGO_TARGET_DIR=$OUT/packing/target cargo package "${LIBRARIES[@]/#/--package=}"
     cargo publish --dry-run --no-verify "${LIBRARIES[@]/#/--package=}"
-    for library in rumormill rumormill-group rumormill-mio rumormill-net rumormill-sim rumormill-store; do
+    for library in rumormill rumormill-cluster rumormill-group rumormill-mio rumormill-net rumormill-sim rumormill-store; do
         patches+=(--config "patch.crates-io.$library.path='$packages/$library-$version'")
     done
     cargo run --manifest-path "$packages/rumormill-tokio-$version/Cargo.toml" "${patches[@]}" --example two_members

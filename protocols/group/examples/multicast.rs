@@ -51,7 +51,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         let driver = runtime.call(node, |node, now| {
             node.join(now, ann.as_slice());
             let make = |own| Multicast::new(now, own, &Settings { order, expect: 3, seed });
-            let mut driver = MachineDriver::new(node, Channel(100), "talk", Box::new(|_| true), make);
+            let mut driver =
+                MachineDriver::new(node, Channel(100), "talk", Box::new(|_| true), make);
             driver.machine.multicast(now, "hello".into()).map(|()| driver)
         })?;
         runtime.app_mut().0.push((node, driver));
