@@ -90,9 +90,8 @@ impl Member {
         }
         // The operating system seeds the hashers of `std`, so they provide randomness without another crate.
         let random_byte = |_| RandomState::new().hash_one(addr).to_le_bytes()[0];
-        let rng_seed = std::array::from_fn(random_byte);
         let (unix_time, random) = (UNIX_EPOCH.elapsed()?, std::array::from_fn(random_byte));
-        let identity = Identity::fresh_at(NodeName::new(name)?, addr, unix_time, random);
+        let (identity, rng_seed) = Identity::derive(NodeName::new(name)?, addr, unix_time, random);
         let node = Node::new(Instant::ZERO, identity, Params::quick(), rng_seed);
         let udp = UdpSocket::bind(addr)?;
         udp.set_nonblocking(true)?;

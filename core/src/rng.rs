@@ -37,8 +37,13 @@ pub(crate) struct Rng(ChaCha8Rng);
 
 impl Rng {
     pub(crate) fn child(seed: [u8; 32], stream: RngStream) -> Self {
-        let mut rng = ChaCha8Rng::from_seed(seed);
-        rng.set_stream(stream as u64);
+        Self::numbered(seed, stream as u64)
+    }
+
+    /// Creates the generator for any stream number of a key. The key must not be a node's seed, whose streams are taken.
+    pub(crate) fn numbered(key: [u8; 32], stream: u64) -> Self {
+        let mut rng = ChaCha8Rng::from_seed(key);
+        rng.set_stream(stream);
         Self(rng)
     }
 

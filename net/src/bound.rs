@@ -99,12 +99,11 @@ impl NodeOptions {
     }
 
     fn identify(self, addr: SocketAddr) -> Result<(Identity, Params, [u8; 32]), StartError> {
-        let seed = entropy().map_err(StartError::system("give random numbers"))?;
-        let epoch = entropy().map_err(StartError::system("give random numbers"))?;
+        let random = entropy().map_err(StartError::system("give random numbers"))?;
         let by_address = || NodeName::new(addr.to_string());
         let name =
             self.name.map_or_else(by_address, Ok).expect("an address in text has 1 to 255 bytes");
-        let mut identity = Identity::fresh_at(name, addr, wall_clock(), epoch);
+        let (mut identity, seed) = Identity::derive(name, addr, wall_clock(), random);
         identity.incarnation = self.incarnation.unwrap_or(identity.incarnation);
         Ok((identity, self.params, seed))
     }
