@@ -375,6 +375,19 @@ pub enum EventKind {
         /// The epoch of both boots.
         epoch: BootEpoch,
     },
+    /// The runtime has kept calling the node for five seconds after a deadline, without calling
+    /// [`Node::handle_tick`](crate::Node::handle_tick). This is a bug in the runtime, which must call that method at the
+    /// time in [`Output::Timer`](crate::Output::Timer).
+    ///
+    /// Until the next tick, the node detects no failures and repeats no lost messages. It never runs its timers by itself.
+    ///
+    /// The event is reported once until the next tick, and each further report takes twice as long as the previous one. A
+    /// gap between two calls counts as one second at most, so a pause of the process does not cause the event.
+    #[non_exhaustive]
+    DeadlineOverdue {
+        /// Time since the deadline.
+        by: Duration,
+    },
     /// A live member was excluded from the [steady view](crate::Node::steady_members). It remains a member.
     ///
     /// The exclusion ends with [`Readmitted`](Self::Readmitted), [`Failed`](Self::Failed) or [`Left`](Self::Left). If a

@@ -89,6 +89,10 @@ pub(crate) fn log_fact(fact: &EventKind) {
             epoch = epoch.0,
             "an earlier boot had the same boot epoch, so broadcasts may be lost: choose a new epoch at each start"
         ),
+        EventKind::DeadlineOverdue { by } => ::tracing::warn!(
+            ?by,
+            "a deadline is overdue, so failures go unnoticed: call `handle_tick` at the time in `Output::Timer`"
+        ),
         _ => {}
     }
 }

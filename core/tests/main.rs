@@ -24,6 +24,7 @@ mod moves;
 mod names;
 mod ops;
 mod orders;
+mod overdue;
 mod overlay;
 mod params;
 mod paths;

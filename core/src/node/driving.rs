@@ -4,6 +4,7 @@ use core::net::SocketAddr;
 
 use super::Node;
 use super::stream_inputs::AddrCorrection;
+use crate::event::EventKind;
 use crate::identity::StreamId;
 use crate::output::Output;
 use crate::streams::StreamInput;
@@ -84,9 +85,13 @@ impl Node {
     }
 
     /// Runs the timers that are due. Call this at the deadline from [`Output::Timer`]. Additional calls do no harm.
+    ///
+    /// No other method runs the timers. Without this call, the node detects no failures, and reports
+    /// [`EventKind::DeadlineOverdue`].
     #[doc(alias("handle_timeout", "handle_timer"))]
     pub fn handle_tick(&mut self, now: Instant) {
         self.enter(now);
+        self.watchdog.on_tick();
         self.run_timers();
     }
 
@@ -122,6 +127,10 @@ impl Node {
         }
         self.cx.stats.eager_flips += self.broadcast.take_eager_flips();
         let deadline = self.deadline();
+        if let Some(by) = self.watchdog.on_drain(self.cx.now, deadline) {
+            self.cx.emit(EventKind::DeadlineOverdue { by });
+            return self.poll_output(buf);
+        }
         self.cx.set_deadline(deadline);
         Output::Timer(deadline)
     }
