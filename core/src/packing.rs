@@ -1,10 +1,13 @@
 //! Applies a node's settings to the *layers* around its messages: the cluster's label, encryption (*sealing*), the
 //! checksum and compression. The formats themselves are in `wire::packet` and `wire::stream`.
 
+use alloc::string::ToString;
 use alloc::vec::Vec;
 
 use crate::config::Params;
-use crate::rng::Rng;
+use crate::hash::Keyed;
+use crate::identity::Identity;
+use crate::rng::{Rng, RngStream};
 use crate::wire::keyring::{Keyring, Version};
 use crate::wire::message::MessageType;
 use crate::wire::packet::{self, Checksum, Finish, Opener, PacketWriter, Protection};
@@ -37,6 +40,21 @@ impl Label {
     }
 }
 
+/// Creates the generator of a node's nonces.
+///
+/// All members share the key, so a program that gave each of them the same seed would repeat every nonce. The identity
+/// therefore selects the generator's stream, and two nodes or two starts differ if any part of their identities does.
+fn nonce_rng(identity: &Identity, rng_seed: [u8; 32]) -> Rng {
+    let Identity { name, addr, incarnation, boot_epoch } = identity;
+    let stream = Keyed::new(rng_seed, 4).parts(&[
+        name.as_bytes(),
+        addr.to_string().as_bytes(),
+        &incarnation.0.to_be_bytes(),
+        &boot_epoch.0.to_be_bytes(),
+    ]);
+    Rng::numbered(Rng::child(rng_seed, RngStream::Nonces).bytes(), stream)
+}
+
 /// Keys and buffers for encryption and compression.
 #[derive(Debug)]
 pub(crate) struct Packing {
@@ -48,7 +66,8 @@ pub(crate) struct Packing {
 }
 
 impl Packing {
-    pub(crate) fn new(keyring: Keyring, nonce_rng: Rng) -> Self {
+    pub(crate) fn new(keyring: Keyring, identity: &Identity, rng_seed: [u8; 32]) -> Self {
+        let nonce_rng = nonce_rng(identity, rng_seed);
         Self { keyring, nonce_rng, opener: Opener::default(), packed: Vec::new() }
     }
 

@@ -19,7 +19,7 @@ pub(crate) enum RngStream {
     HashKeys = 3,
     /// Partners of push/pulls, and the pauses between attempts to join.
     PushPull = 4,
-    /// The nonces of encrypted datagrams and streams.
+    /// The key of the generator for the nonces of encrypted datagrams and streams.
     Nonces = 5,
     /// The choice and timing of attempts to reconnect to dead peers.
     Healing = 6,

@@ -1,11 +1,13 @@
 //! Clusters with keys, and with compression.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::util::{Cluster, accusation, addr, name};
+use crate::util::{Cluster, accusation, addr, identity, name};
 use bytes::Bytes;
 use rumormill::wire::keyring::SealError;
 use rumormill::wire::stream::StreamError;
+use rumormill::{BootEpoch, Identity, Incarnation, Node, Params};
 use rumormill::{Channel, Config, Delivery, EventKind, Key, Keyring, PacketError, StreamFailure};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -79,6 +81,34 @@ fn no_nonce_comes_twice() {
         nonces.sort_unstable();
         nonces.dedup();
         assert!(count > 40 && nonces.len() == count);
+    }
+}
+
+#[test]
+fn nodes_with_one_seed_share_no_nonce_unless_their_identities_are_equal() {
+    let nonces = |identity: Identity| -> BTreeSet<Vec<u8>> {
+        let config = Config { label: Vec::new(), ..with_keys(&[key(1)]) };
+        let mut cluster = Cluster::new(2, &config);
+        let params = Params::try_from(config).unwrap();
+        cluster.act(0, |node, now| {
+            *node = Node::new(now, identity, params, [7; 32]);
+            node.join(now, &[addr(1)]);
+        });
+        cluster.run_for(10 * SECOND);
+        let sent = cluster.sent.iter().filter(|sent| sent.from == 0);
+        sent.map(|sent| sent.bytes[1..13].to_vec()).collect()
+    };
+    let usual = || identity(0, 1);
+    let first = nonces(usual());
+    assert_eq!(nonces(usual()), first);
+    for other in [
+        Identity { name: name(5), ..usual() },
+        Identity { addr: addr(5), ..usual() },
+        Identity { incarnation: Incarnation(5), ..usual() },
+        Identity { boot_epoch: BootEpoch(5), ..usual() },
+    ] {
+        let second = nonces(other.clone());
+        assert!(second.len() > 5 && second.is_disjoint(&first), "{other:?}");
     }
 }
 
@@ -176,7 +206,7 @@ fn a_running_cluster_changes_from_plaintext_to_encryption() {
     let mut cluster = Cluster::joined(2, &plain);
     for config in [stage(false, false), stage(true, false), stage(true, true)] {
         for index in 0..2 {
-            cluster.act(index, rumormill::Node::leave);
+            cluster.act(index, Node::leave);
             cluster.run_for(5 * SECOND);
             cluster.start(index, config.clone());
             cluster.act(index, |node, now| node.join(now, &[addr(1 - index)]));

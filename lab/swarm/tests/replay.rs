@@ -11,7 +11,7 @@ use rumormill_sim::Tracer;
 /// commit that replaces them; anything else that does is a bug.
 const PINNED: [(u64, &str); 3] = [
     (1, "bbbbc785c26785836dc2c41e1767e6e5"),
-    (12, "13c5f09ba756186b91adc2b783b916bc"),
+    (12, "2f2fbde45a4804ff990900062cf3f325"),
     (16, "ab6309d76731064a8ef776fef7f6cfd6"),
 ];
 
