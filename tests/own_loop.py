@@ -78,7 +78,7 @@ def is_idle(member: Member) -> bool:
 
 
 def two_hosts(context: Context) -> None:
-    """Keys cross in both directions, an idle member wakes only for its timers and packets, and a member leaves."""
+    """Keys cross in both directions, an idle member wakes only for its timers and packets, and members leave."""
     enter_namespaces(network=True, mount=True)
     create_hosts(context)
     ada = Member(context, "ada")
@@ -97,6 +97,9 @@ def two_hosts(context: Context) -> None:
     expect(bob.process.wait() == 0, "the member did not exit cleanly")
     ada.wait_for('"last" is "words"')
     ada.wait_for("bob has left")
+
+    # Only the member's leave ends the loop with this code.
+    expect(ada.process.stop() == 0, "the member did not leave on SIGTERM")
 
 
 if __name__ == "__main__":

@@ -1,5 +1,6 @@
 //! A chat member that uses only the sockets of `std`. Start it with the arguments NAME ADDR [SEED]...
-//! It joins through the seeds, broadcasts each line that you type, prints what happens, and leaves at the end of input.
+//! It joins through the seeds, broadcasts each line that you type, and prints what happens. It leaves at the end of input,
+//! on Ctrl-C and on SIGTERM. `std` cannot catch signals, so `main` needs the crate `ctrlc` with its feature `termination`.
 
 use rumormill::{Channel, Output, Params, StreamId, StreamInput};
 use rumormill::{EventKind, Identity, Instant, Node, NodeName};
@@ -7,11 +8,14 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::io::{ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{TryRecvError, channel};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant as Clock, UNIX_EPOCH};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
+    static IS_SIGNALLED: AtomicBool = AtomicBool::new(false);
+    ctrlc::set_handler(|| IS_SIGNALLED.store(true, Ordering::Relaxed))?;
     let mut args = std::env::args().skip(1);
     let (name, addr) = args.next().zip(args.next()).ok_or("say NAME ADDR [SEED]...")?;
     let seeds = args.map(|seed| seed.parse()).collect::<Result<Vec<_>, _>>()?;
@@ -28,6 +32,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             }
         }
         match lines.try_recv() {
+            _ if IS_SIGNALLED.load(Ordering::Relaxed) => member.call(Node::leave),
             Ok(line) => {
                 let line = line?;
                 let told =

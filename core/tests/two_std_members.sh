@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
 # Two processes of the std example find each other, and one hears what the other says and its leave message.
+# One leaves at the end of its input, and the other on SIGTERM.
 # Usage: two_std_members.sh PATH_OF_THE_EXAMPLE
 set -euo pipefail
 example=$1
 work=$(mktemp -d)
 ada='' bob=''
 cleanup() {
-    for pid in $ada $bob; do kill "$pid" 2>/dev/null || true; done
+    for pid in $ada $bob; do kill -KILL "$pid" 2>/dev/null || true; done
     rm -rf "$work"
 }
 trap cleanup EXIT
@@ -22,7 +23,7 @@ until_line() {
     exit 1
 }
 
-# Each leaves when its input ends: when the other end of its pipe is closed here.
+# The input of a member ends when the other end of its pipe is closed here.
 mkfifo "$work/ada.in" "$work/bob.in"
 "$example" ada 127.0.0.1:0 <"$work/ada.in" >"$work/ada.log" 2>&1 &
 ada=$!
@@ -38,7 +39,7 @@ until_line ada.log '^bob joined'
 echo "hello, ada" >&4
 until_line ada.log '^bob: hello, ada$'
 
-exec 4>&-
+kill -TERM "$bob"
 wait "$bob"
 until_line ada.log '^bob left'
 exec 3>&-

@@ -1,7 +1,8 @@
 //! Joins a cluster with the tag `role=web`, and prints all members with that tag whenever they change.
 //!
 //! Usage: `NAME ADDR [SEED]...`. For example, start one process with `ada localhost:7001`, and another with
-//! `bob localhost:7002 localhost:7001`. Press Enter to exit.
+//! `bob localhost:7002 localhost:7001`. The member leaves on Enter, Ctrl-C and SIGTERM. To catch the signals, the
+//! program uses the crate `ctrlc` with its feature `termination`.
 
 use std::{env, error::Error, io, thread};
 
@@ -24,6 +25,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         _ => {}
     };
     let (mut runtime, handle) = Runtime::new(on_event)?;
+    let on_signal = handle.clone();
+    ctrlc::set_handler(move || on_signal.leave_and_stop())?;
     let mut options = NodeOptions::builder(name, &addr);
     // Beyond loopback, all members need the same secret of 16, 24 or 32 bytes.
     if let Ok(key) = env::var("GOSSIP_KEY") {

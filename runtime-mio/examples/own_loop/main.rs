@@ -2,9 +2,10 @@
 //!
 //! Usage: `NAME ADDR [SEED]...`. For example, start one process with `ada localhost:7001`, and another with
 //! `bob localhost:7002 localhost:7001`. Type `KEY=VALUE` to write a key, which every member then prints. Type `wakeups`
-//! to see why the loop has woken, and press Ctrl-D to leave.
+//! to see why the loop has woken, and press Ctrl-D to leave. The member also leaves on Ctrl-C and SIGTERM.
 //!
-//! Besides `rumormill-mio`, the program needs `rumormill-store`, and `nix` for the system call `poll`.
+//! Besides `rumormill-mio`, the program needs `rumormill-store`, `nix` for the system call `poll`, and `ctrlc` with its
+//! feature `termination` for the signals.
 
 #[cfg(unix)]
 mod event_loop;
@@ -24,7 +25,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         options = options.key(key);
     }
     let options = options.build()?;
-    let (mut runtime, _) = Runtime::with_node(options, |me| store::StoreApp::new(me, replica))?;
+    let (mut runtime, handle) =
+        Runtime::with_node(options, |me| store::StoreApp::new(me, replica))?;
+    // The command wakes the loop, and lets the application hand its writes over before the member leaves.
+    ctrlc::set_handler(move || _ = handle.send(store::Leave))?;
     // The names are resolved on other threads, so a slow DNS server never blocks the loop.
     runtime.join_hosts(runtime.app().me, args)?;
     event_loop::run(&mut runtime)

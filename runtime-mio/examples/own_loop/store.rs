@@ -12,6 +12,9 @@ const CHANNEL: Channel = Channel(100);
 /// Maximum time for which a leaving member waits until another member has its writes.
 const HANDOFF_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The command that makes the member leave.
+pub(crate) struct Leave;
+
 pub(crate) struct StoreApp {
     pub(crate) me: NodeKey,
     /// The keys and values that the next turn writes.
@@ -100,7 +103,11 @@ impl StoreApp {
 }
 
 impl App for StoreApp {
-    type Command = ();
+    type Command = Leave;
+
+    fn on_command(&mut self, _: &mut Ctl<'_>, Leave: Leave) {
+        self.wants_to_leave = true;
+    }
 
     fn on_event(&mut self, ctl: &mut Ctl<'_>, _: NodeKey, event: Event) {
         let time = store_time(ctl.now());
