@@ -36,7 +36,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             Ok(line) => {
                 let line = line?;
                 let told =
-                    member.call(|node, now| node.broadcast(now, Channel(1), line.as_bytes()));
+                    member.call(|node, now| node.broadcast(now, Channel(100), line.as_bytes()));
                 told.map_or_else(|error| println!("{error}"), drop);
             }
             Err(TryRecvError::Disconnected) => member.call(Node::leave),

@@ -279,7 +279,7 @@ pub enum EventKind {
     /// ```
     /// use rumormill::{Channel, Event, EventKind};
     ///
-    /// const GREETINGS: Channel = Channel(1);
+    /// const GREETINGS: Channel = Channel(100);
     ///
     /// fn on_event(event: &Event) {
     ///     if let EventKind::Rumor { id, channel: GREETINGS, payload, .. } = event.kind() {

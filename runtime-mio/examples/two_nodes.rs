@@ -7,8 +7,8 @@ use std::error::Error;
 use rumormill::{Channel, Event, EventKind, Node};
 use rumormill_mio::{App, Ctl, NodeKey, NodeOptions, Runtime};
 
-/// The channel of this example's own messages.
-const GREETINGS: Channel = Channel(1);
+/// The channel of this example's own messages. Rumormill itself uses none from 100 to `0xffef`.
+const GREETINGS: Channel = Channel(100);
 
 /// The application, with the node that joins and leaves.
 struct Greeter(Option<NodeKey>);

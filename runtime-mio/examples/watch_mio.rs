@@ -14,7 +14,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let (name, addr) = args.next().zip(args.next()).ok_or("usage: NAME ADDR [SEED]...")?;
     let on_event = |ctl: &mut Ctl<'_>, me: NodeKey, event: Event| match event.kind() {
         EventKind::SeedReached { .. } => {
-            let sent = ctl.call(me, |node, now| node.broadcast(now, Channel(1), b"hello"));
+            let sent = ctl.call(me, |node, now| node.broadcast(now, Channel(100), b"hello"));
             sent.map_or_else(|error| eprintln!("{error}"), drop);
         }
         EventKind::SeedFailed { seed, reason, .. } => eprintln!("{seed} will be retried: {reason}"),
