@@ -13,11 +13,11 @@ use rumormill::{
 const SECOND: Duration = Duration::from_secs(1);
 
 fn asks_joins() -> Config {
-    Config { ask_joins: true, ..Config::lan() }
+    Config { ask_joins: true, ..Config::memberlist() }
 }
 
 fn asks_merges() -> Config {
-    Config { ask_merges: true, ..Config::lan() }
+    Config { ask_merges: true, ..Config::memberlist() }
 }
 
 /// Node `index` says at node 0 that it is alive.
@@ -147,7 +147,7 @@ fn who_returns_from_the_dead_or_takes_over_a_name_is_asked_about() {
 #[test]
 fn a_newcomer_that_is_refused_after_the_exchange_has_our_list_all_the_same() {
     let mut cluster =
-        Cluster::with(2, |index| if index == 0 { asks_joins() } else { Config::lan() });
+        Cluster::with(2, |index| if index == 0 { asks_joins() } else { Config::memberlist() });
     cluster.act(1, |node, now| node.join(now, &[addr(0)]));
     cluster.run_for(SECOND);
     for (ask, _) in asked_joins(&mut cluster) {
@@ -201,7 +201,7 @@ fn questions_keep_their_books_whatever_happens() {
 #[test]
 fn a_list_waits_for_the_verdict_of_the_side_that_was_asked() {
     let mut cluster =
-        Cluster::with(3, |index| if index == 0 { asks_merges() } else { Config::lan() });
+        Cluster::with(3, |index| if index == 0 { asks_merges() } else { Config::memberlist() });
     cluster.act(2, |node, now| node.join(now, &[addr(1)]));
     cluster.run_for(SECOND);
     let state = Bytes::from_static(b"theirs");
@@ -233,8 +233,9 @@ fn a_list_waits_for_the_verdict_of_the_side_that_was_asked() {
 
 #[test]
 fn a_refused_list_is_dropped_as_a_whole() {
-    let mut cluster =
-        Cluster::with(2, |index| still(if index == 0 { asks_merges() } else { Config::lan() }));
+    let mut cluster = Cluster::with(2, |index| {
+        still(if index == 0 { asks_merges() } else { Config::memberlist() })
+    });
     cluster.act(1, |node, now| node.join(now, &[addr(0)]));
     cluster.run_for(SECOND);
     let asked = asked_merges(&mut cluster, 0);
@@ -282,8 +283,9 @@ fn push_join(cluster: &mut Cluster, port: u16) -> rumormill::StreamId {
 
 #[test]
 fn a_join_that_the_joiners_own_application_refuses_fails_with_a_reason() {
-    let mut cluster =
-        Cluster::with(2, |index| still(if index == 1 { asks_merges() } else { Config::lan() }));
+    let mut cluster = Cluster::with(2, |index| {
+        still(if index == 1 { asks_merges() } else { Config::memberlist() })
+    });
     cluster.act(1, |node, now| node.join(now, &[addr(0)]));
     cluster.run_for(SECOND / 2);
     let asked = asked_merges(&mut cluster, 1);
@@ -355,7 +357,7 @@ fn lists_that_wait_are_limited_in_total() {
 
 #[test]
 fn exchanges_between_members_ask_nobody() {
-    let config = Config { push_pull_interval: Some(SECOND), ..Config::lan() };
+    let config = Config { push_pull_interval: Some(SECOND), ..Config::memberlist() };
     let mut cluster = Cluster::joined(2, &config);
     let asking = Params::try_from(Config { ask_merges: true, ..config }).unwrap();
     cluster.act(0, |node, now| node.set_params(now, asking));
@@ -369,7 +371,7 @@ fn exchanges_between_members_ask_nobody() {
 
 fn within(networks: &[&str]) -> Config {
     let networks = networks.iter().map(|network| network.parse().unwrap()).collect();
-    Config { allowed_networks: Some(networks), ..still(Config::lan()) }
+    Config { allowed_networks: Some(networks), ..still(Config::memberlist()) }
 }
 
 #[test]
@@ -398,7 +400,7 @@ fn only_members_of_allowed_networks_are_taken_in() {
 fn an_outsider_lists_those_who_never_list_it() {
     let only = |networks: &[&str]| Config {
         allowed_networks: Some(networks.iter().map(|network| network.parse().unwrap()).collect()),
-        ..Config::lan()
+        ..Config::memberlist()
     };
     let insiders = only(&["10.0.0.1/32", "10.0.0.2/32"]);
     let mut cluster = Cluster::with(3, |_| insiders.clone());
@@ -415,7 +417,7 @@ fn an_outsider_lists_those_who_never_list_it() {
 #[test]
 fn a_members_move_out_of_the_allowed_networks_is_no_conflict() {
     let outside = SocketAddr::from(([192, 0, 2, 9], 7_946));
-    let mut cluster = Cluster::new(3, &still(Config::lan()));
+    let mut cluster = Cluster::new(3, &still(Config::memberlist()));
     // Heard in an exchange, so that the sender's address does not matter.
     cluster
         .act(1, |node, now| {
@@ -438,7 +440,10 @@ fn a_members_move_out_of_the_allowed_networks_is_no_conflict() {
 fn a_list_of_networks_is_not_empty_and_limited() {
     let with = |count: usize| {
         let network = "10.0.0.0/8".parse().unwrap();
-        Params::try_from(Config { allowed_networks: Some(vec![network; count]), ..Config::lan() })
+        Params::try_from(Config {
+            allowed_networks: Some(vec![network; count]),
+            ..Config::memberlist()
+        })
     };
     let out_of_range = |params| matches!(params, Err(ConfigError::OutOfRange { .. }));
     assert!(out_of_range(with(0)), "leave it out to allow all");

@@ -25,7 +25,7 @@ fn addr_of(cluster: &Cluster, index: usize, about: usize) -> SocketAddr {
 #[test]
 fn a_forged_leave_message_does_not_give_the_name_away() {
     for spoofed in [addr(66), addr(3)] {
-        let mut cluster = Cluster::joined(5, &Config::lan());
+        let mut cluster = Cluster::joined(5, &Config::memberlist());
         cluster.run_for(5 * SECOND);
         let leave_message = accusation(Accuse::Dead, 3, 3, 1);
         let takeover = crate::util::alive_message(3, addr(66), 9);
@@ -50,7 +50,7 @@ fn a_forged_leave_message_does_not_give_the_name_away() {
 
 #[test]
 fn a_dead_name_comes_back_from_another_address_after_the_reclaim_time() {
-    let config = Config { reclaim_after: Some(5 * SECOND), ..still(Config::lan()) };
+    let config = Config { reclaim_after: Some(5 * SECOND), ..still(Config::memberlist()) };
     let mut cluster = Cluster::new(3, &config);
     cluster.join_pairwise();
     cluster.crash(2);
@@ -103,7 +103,7 @@ fn bytes(sent: &[Sent]) -> usize {
 fn a_datagram_full_of_pings_buys_a_stranger_no_flood() {
     let (attacker, victim) = (addr(66), addr(77));
     for source in [None, Some(victim)] {
-        let mut cluster = Cluster::joined(3, &Config::lan());
+        let mut cluster = Cluster::joined(3, &Config::memberlist());
         cluster.sent.clear();
         let packet = full_of(&ping(source));
         assert!(packet.len() > 1_200, "{}", packet.len());
@@ -118,7 +118,7 @@ fn a_datagram_full_of_pings_buys_a_stranger_no_flood() {
 
 #[test]
 fn a_stranger_pays_for_its_answer_with_as_many_bytes() {
-    let mut cluster = Cluster::new(1, &still(Config::lan()));
+    let mut cluster = Cluster::new(1, &still(Config::memberlist()));
     // As an array, without keys: Go understands it too.
     let tiny = [0, 0x91, 7];
     inject(&mut cluster, 0, addr(66), &tiny);
@@ -131,7 +131,7 @@ fn a_stranger_pays_for_its_answer_with_as_many_bytes() {
 
 #[test]
 fn a_forged_source_that_is_a_member_is_not_flooded_either() {
-    let mut cluster = Cluster::new(3, &still(Config::lan()));
+    let mut cluster = Cluster::new(3, &still(Config::memberlist()));
     cluster.join_pairwise();
     cluster.sent.clear();
     let packet = full_of(&ping(Some(addr(1))));
@@ -144,7 +144,7 @@ fn a_forged_source_that_is_a_member_is_not_flooded_either() {
 
 #[test]
 fn a_flood_of_accusations_costs_the_cluster_little_and_is_refuted() {
-    let mut cluster = Cluster::joined(5, &Config::lan());
+    let mut cluster = Cluster::joined(5, &Config::memberlist());
     cluster.run_for(10 * SECOND);
     let baseline = rate(&mut cluster, |_, _| {});
     let before = cluster.node(3).stats().refutations;
@@ -177,7 +177,7 @@ fn rate(cluster: &mut Cluster, mut each: impl FnMut(&mut Cluster, u32)) -> usize
 
 #[test]
 fn a_node_that_leaves_keeps_quiet_about_what_it_was_accused_of() {
-    let mut cluster = Cluster::joined(2, &Config::lan());
+    let mut cluster = Cluster::joined(2, &Config::memberlist());
     for incarnation in [3, 7] {
         let suspect = accusation(Accuse::Suspect, 1, 0, incarnation);
         inject(&mut cluster, 1, addr(0), &suspect);
@@ -192,7 +192,7 @@ fn a_node_that_leaves_keeps_quiet_about_what_it_was_accused_of() {
 
 #[test]
 fn nodes_that_speak_any_two_versions_form_one_cluster() {
-    let config = |version: u8| Config { protocol_version: version, ..Config::lan() };
+    let config = |version: u8| Config { protocol_version: version, ..Config::memberlist() };
     let mut cluster = Cluster::with(5, |index| config(index as u8 + 1));
     cluster.join_all();
     cluster.run_for(60 * SECOND);
@@ -213,7 +213,7 @@ fn nodes_that_speak_any_two_versions_form_one_cluster() {
 fn who_speaks_version_1_has_one_port_for_everybody() {
     for (version, port) in [(1, 7_946), (2, 9)] {
         let mut cluster =
-            Cluster::new(1, &Config { protocol_version: version, ..still(Config::lan()) });
+            Cluster::new(1, &Config { protocol_version: version, ..still(Config::memberlist()) });
         let at = SocketAddr::from(([10, 0, 0, 9], 9));
         let alive = crate::util::alive_message(1, at, 1);
         inject(&mut cluster, 0, at, &alive);

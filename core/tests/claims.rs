@@ -168,7 +168,7 @@ fn node(keyring: Keyring) -> Node {
         incarnation: Incarnation(1),
         boot_epoch: BootEpoch(1),
     };
-    let params = Params::try_from(Config { keyring, ..Config::lan() }).unwrap();
+    let params = Params::try_from(Config { keyring, ..Config::memberlist() }).unwrap();
     Node::new(Instant::ZERO, identity, params, [1; 32])
 }
 

@@ -35,7 +35,7 @@ fn payloads(cluster: &Cluster, index: usize) -> Vec<(usize, bool)> {
 
 #[test]
 fn members_know_the_round_trip_between_any_two() {
-    let mut cluster = Cluster::new(5, &Config::lan());
+    let mut cluster = Cluster::new(5, &Config::memberlist());
     cluster.latency = 10 * MILLI;
     cluster.join_all();
     cluster.run_for(300 * SECOND);
@@ -59,7 +59,7 @@ fn members_know_the_round_trip_between_any_two() {
 #[test]
 fn the_same_seed_leads_to_the_same_places() {
     let places = || {
-        let mut cluster = Cluster::joined(4, &Config::lan());
+        let mut cluster = Cluster::joined(4, &Config::memberlist());
         cluster.run_for(30 * SECOND);
         let places = (0..4).map(|index| *cluster.node(index).coordinate().unwrap());
         places.collect::<Vec<_>>()
@@ -69,7 +69,7 @@ fn the_same_seed_leads_to_the_same_places() {
 
 #[test]
 fn what_the_application_says_in_acks_has_precedence() {
-    let config = Config { probe_events: true, ..Config::lan() };
+    let config = Config { probe_events: true, ..Config::memberlist() };
     let mut cluster = Cluster::joined(2, &config);
     let payload = Bytes::from_static(b"mine");
     cluster.act(1, |node, _| node.set_ack_payload(payload.clone())).unwrap();
@@ -96,7 +96,8 @@ fn what_the_application_says_in_acks_has_precedence() {
 
 #[test]
 fn without_coordinates_acks_carry_nothing_and_what_comes_is_the_applications() {
-    let config = |index| Config { coordinates: index == 1, probe_events: true, ..Config::lan() };
+    let config =
+        |index| Config { coordinates: index == 1, probe_events: true, ..Config::memberlist() };
     let mut cluster = Cluster::with(2, config);
     cluster.join_all();
     cluster.run_for(10 * SECOND);
@@ -116,7 +117,7 @@ fn without_coordinates_acks_carry_nothing_and_what_comes_is_the_applications() {
 
 #[test]
 fn a_coordinate_where_nobody_can_be_is_refused() {
-    let mut cluster = Cluster::joined(2, &Config::lan());
+    let mut cluster = Cluster::joined(2, &Config::memberlist());
     let corner = Coordinate::new([0.5; 8], 0.001, 0.0, 1.0).unwrap();
     let mut payload = Vec::new();
     put_coordinate(&mut payload, &corner).unwrap();
@@ -135,14 +136,14 @@ fn a_coordinate_where_nobody_can_be_is_refused() {
 
 #[test]
 fn a_member_that_begins_anew_is_nowhere_until_it_answers() {
-    let mut cluster = Cluster::joined(3, &Config::lan());
+    let mut cluster = Cluster::joined(3, &Config::memberlist());
     cluster.run_for(10 * SECOND);
     assert!(guess(&cluster, 0, 2).is_some());
     cluster.crash(2);
     let is_dead = |cluster: &Cluster| cluster.node(0).live_members() == 2;
     assert!(cluster.run_until(60 * SECOND, is_dead));
     assert!(guess(&cluster, 0, 2).is_some(), "it may have been a mistake");
-    cluster.start_at(2, Config { coordinates: false, ..Config::lan() }, 9);
+    cluster.start_at(2, Config { coordinates: false, ..Config::memberlist() }, 9);
     cluster.act(2, |node, now| node.join(now, &[addr(0)]));
     assert!(cluster.run_until(60 * SECOND, |cluster| cluster.node(0).live_members() == 3));
     cluster.run_for(10 * SECOND);

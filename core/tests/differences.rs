@@ -12,7 +12,11 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// Settings under which no periodic push/pull repairs anything.
 fn rare_push_pulls() -> Config {
-    Config { push_pull_interval: Some(1_000_000 * SECOND), heal_interval: None, ..Config::lan() }
+    Config {
+        push_pull_interval: Some(1_000_000 * SECOND),
+        heal_interval: None,
+        ..Config::memberlist()
+    }
 }
 
 /// A cluster whose news has ebbed.
@@ -75,7 +79,7 @@ fn equal_tables_cost_no_stream_and_periodic_exchanges_list_two_members() {
     cluster.run_for(60 * SECOND);
     assert!(cluster.written.is_empty());
 
-    let mut cluster = quiet(12, &Config::lan());
+    let mut cluster = quiet(12, &Config::memberlist());
     cluster.run_for(60 * SECOND);
     assert_eq!(cluster.written.len(), 12 * 2 * 2, "two exchanges each, of two halves");
     assert!(cluster.written.values().all(|half| half.len() < 320));
@@ -104,8 +108,8 @@ fn a_digest_counts_only_beside_the_ack_of_a_running_probe() {
 #[test]
 fn members_that_do_not_advertise_differences_get_no_digest_and_no_inventory() {
     let config = |index| match index {
-        0 => Config::lan(),
-        _ => Config { push_pull_interval: None, ..Config::lan() },
+        0 => Config::memberlist(),
+        _ => Config { push_pull_interval: None, ..Config::memberlist() },
     };
     let mut cluster = Cluster::with(2, config);
     cluster.join_all();
@@ -151,7 +155,7 @@ fn an_inventory_that_claims_more_than_it_holds_is_refused() {
 
 #[test]
 fn a_join_with_an_inventory_waits_for_the_verdict_like_any_other() {
-    let mut cluster = Cluster::new(1, &Config { ask_merges: true, ..Config::lan() });
+    let mut cluster = Cluster::new(1, &Config { ask_merges: true, ..Config::memberlist() });
     let state = [&MAGIC[..], &[0; 12]].concat();
     cluster.hear_stream(0, &request(&state, true)).1.unwrap();
     assert!(cluster.facts(0).iter().any(|fact| matches!(fact, EventKind::AskMerge { .. })));

@@ -25,7 +25,7 @@ fn ring(keys: &[Key]) -> Keyring {
 }
 
 fn with_keys(keys: &[Key]) -> Config {
-    Config { keyring: ring(keys), label: b"blue".to_vec(), ..Config::lan() }
+    Config { keyring: ring(keys), label: b"blue".to_vec(), ..Config::memberlist() }
 }
 
 fn all_see(cluster: &Cluster, size: usize) -> bool {
@@ -134,7 +134,7 @@ fn another_key_is_refused_on_both_sides_and_the_reason_is_told() {
 
 #[test]
 fn plaintext_and_ciphertext_do_not_meet() {
-    let plain = Config { label: b"blue".to_vec(), ..Config::lan() };
+    let plain = Config { label: b"blue".to_vec(), ..Config::memberlist() };
     for (first, second) in
         [(plain.clone(), with_keys(&[key(1)])), (with_keys(&[key(1)]), plain.clone())]
     {
@@ -196,7 +196,7 @@ fn keys_rotate_under_traffic_and_nobody_is_suspected() {
 /// at a time.
 #[test]
 fn a_running_cluster_changes_from_plaintext_to_encryption() {
-    let plain = Config::lan();
+    let plain = Config::memberlist();
     let stage = |verify_outgoing, verify_incoming| Config {
         keyring: ring(&[key(1)]),
         verify_outgoing,
@@ -220,7 +220,7 @@ fn a_running_cluster_changes_from_plaintext_to_encryption() {
 fn compression_is_understood_by_all_and_used_by_those_who_want_it() {
     let packs = |index: usize| index.is_multiple_of(2);
     let mut cluster =
-        Cluster::with(4, |index| Config { compression: packs(index), ..Config::lan() });
+        Cluster::with(4, |index| Config { compression: packs(index), ..Config::memberlist() });
     cluster.join_all();
     let payload = [b'x'; 800];
     cluster.act(0, |node, now| node.broadcast(now, Channel(7), &payload)).unwrap();

@@ -19,7 +19,7 @@ fn gossiping() -> Cluster {
     let config = Config {
         gossip_interval: Some(10 * MILLI),
         gossip_to_dead: 100 * MILLI,
-        ..still(Config::lan())
+        ..still(Config::memberlist())
     };
     let mut world = Cluster::new(1, &config);
     for index in 1..=2 {
@@ -63,7 +63,7 @@ fn those_who_left_are_never_told() {
 #[test]
 fn the_dead_count_in_the_size_of_the_cluster() {
     for (others, dead, transmissions) in [(9, 5, 8), (9, 0, 8), (4, 0, 4)] {
-        let mut world = Cluster::new(1, &still(Config::lan()));
+        let mut world = Cluster::new(1, &still(Config::memberlist()));
         for index in 1..=others {
             world.hear(0, index, &alive(index, |_| ()));
         }
@@ -84,7 +84,7 @@ fn beside_the_doubtful(mode: Mode, doubtful: Accuse) -> Cluster {
         gossip_interval: Some(10 * MILLI),
         rumor_mode: mode,
         neighbors: (1..=10).map(addr).collect(),
-        ..still(Config::lan())
+        ..still(Config::memberlist())
     };
     let mut world = Cluster::new(1, &config);
     for index in 1..=10 {
@@ -179,7 +179,7 @@ fn a_tick_without_news_sends_nothing() {
 
 #[test]
 fn an_answer_to_a_member_carries_news_and_one_to_a_stranger_does_not() {
-    let mut world = Cluster::new(1, &still(Config::lan()));
+    let mut world = Cluster::new(1, &still(Config::memberlist()));
     world.hear(0, 1, &alive(1, |_| ()));
     for (from, news) in [(1, 2), (9, 0)] {
         world.hear(0, from, &ping_from(0, from));
@@ -192,7 +192,7 @@ fn an_answer_to_a_member_carries_news_and_one_to_a_stranger_does_not() {
 
 #[test]
 fn three_pings_in_one_datagram_get_three_acks() {
-    let mut world = Cluster::new(1, &still(Config::lan()));
+    let mut world = Cluster::new(1, &still(Config::memberlist()));
     world.hear(0, 1, &alive(1, |_| ()));
     let ping = ping_from(0, 1);
     let mut buf = [0; 1_400];
@@ -216,7 +216,7 @@ fn checksums_are_where_memberlist_has_them() {
     let config = Config {
         gossip_interval: Some(10 * MILLI),
         probe_interval: Some(SECOND),
-        ..still(Config::lan())
+        ..still(Config::memberlist())
     };
     let mut world = Cluster::new(1, &config);
     for (index, protocol_max) in [(1, 5), (2, 4)] {
@@ -255,7 +255,7 @@ fn sixteen_nodes_with_a_key_that_join_in_a_chain_soon_see_each_other() {
         probe_interval: Some(fast),
         probe_timeout: 10 * MILLI,
         gossip_interval: Some(fast),
-        ..Config::lan()
+        ..Config::memberlist()
     };
     let mut cluster = Cluster::new(16, &config);
     for index in 1..16 {
@@ -269,7 +269,7 @@ fn sixteen_nodes_with_a_key_that_join_in_a_chain_soon_see_each_other() {
 
 #[test]
 fn meta_of_both_sides_is_known_after_a_join() {
-    let mut cluster = Cluster::new(2, &Config::lan());
+    let mut cluster = Cluster::new(2, &Config::memberlist());
     for index in 0..2 {
         let meta = format!("meta of {index}");
         cluster.act(index, |node, now| node.set_meta(now, meta.as_bytes())).unwrap();
@@ -290,7 +290,7 @@ fn metas(cluster: &Cluster) -> [[String; 2]; 2] {
 
 #[test]
 fn new_meta_of_both_sides_reaches_the_other_and_is_told_there() {
-    let mut cluster = Cluster::joined(2, &Config::lan());
+    let mut cluster = Cluster::joined(2, &Config::memberlist());
     cluster.run_for(SECOND);
     for index in 0..2 {
         cluster.facts(index);
@@ -311,11 +311,11 @@ fn new_meta_of_both_sides_reaches_the_other_and_is_told_there() {
 /// Both boots announce incarnation 1.
 #[test]
 fn a_quick_restart_ends_with_the_new_meta_everywhere() {
-    let mut cluster = Cluster::new(3, &Config::lan());
+    let mut cluster = Cluster::new(3, &Config::memberlist());
     cluster.act(2, |node, now| node.set_meta(now, b"old boot")).unwrap();
     cluster.join_all();
     cluster.crash(2);
-    cluster.start(2, Config::lan());
+    cluster.start(2, Config::memberlist());
     cluster.act(2, |node, now| node.set_meta(now, b"new boot")).unwrap();
     cluster.act(2, |node, now| node.join(now, &[addr(0)]));
     let knows = |cluster: &Cluster, at: usize| {
@@ -329,7 +329,7 @@ fn a_quick_restart_ends_with_the_new_meta_everywhere() {
 
 #[test]
 fn many_small_rumours_arrive_once_each_and_state_is_exchanged() {
-    let mut cluster = Cluster::new(2, &Config::lan());
+    let mut cluster = Cluster::new(2, &Config::memberlist());
     for index in 0..2 {
         let state = Bytes::from(format!("state of {index}"));
         cluster.act(index, |node, _| node.set_channel_state(Channel::BARE, state));

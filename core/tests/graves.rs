@@ -32,15 +32,16 @@ fn joined(cluster: &mut Cluster) -> Vec<String> {
 
 #[test]
 fn old_news_revives_nobody_and_new_news_does() {
-    for (config, revived) in
-        [(Config::lan(), false), (Config { remember_dead: Duration::ZERO, ..Config::lan() }, true)]
-    {
+    for (config, revived) in [
+        (Config::memberlist(), false),
+        (Config { remember_dead: Duration::ZERO, ..Config::memberlist() }, true),
+    ] {
         let mut cluster = bereaved(&config);
         cluster.facts(0);
         cluster.hear(0, 1, &alive_message(2, addr(2), 1));
         assert_eq!(!joined(&mut cluster).is_empty(), revived, "{:?}", config.remember_dead);
     }
-    let mut cluster = bereaved(&Config::lan());
+    let mut cluster = bereaved(&Config::memberlist());
     assert_eq!(cluster.state(0, 2), Some(MemberState::Dead), "it is still known");
     cluster.facts(0);
     cluster.hear(0, 1, &alive_message(2, addr(2), 2));
@@ -49,7 +50,7 @@ fn old_news_revives_nobody_and_new_news_does() {
 
 #[test]
 fn old_news_revives_nobody_after_most_members_have_left() {
-    let mut cluster = Cluster::joined(2, &Config::lan());
+    let mut cluster = Cluster::joined(2, &Config::memberlist());
     let departed = 2..70;
     for index in departed.clone() {
         cluster.hear(0, 1, &alive_message(index, addr(index), 1));
@@ -67,7 +68,7 @@ fn old_news_revives_nobody_after_most_members_have_left() {
 
 #[test]
 fn the_name_of_a_buried_member_is_free_for_newer_news() {
-    let config = Config { reclaim_after: None, ..Config::lan() };
+    let config = Config { reclaim_after: None, ..Config::memberlist() };
     let mut cluster = bereaved(&config);
     cluster.hear(0, 1, &alive_message(2, addr(9), 1));
     assert_eq!(cluster.state(0, 2), Some(MemberState::Dead), "an address from before its death");
@@ -78,7 +79,7 @@ fn the_name_of_a_buried_member_is_free_for_newer_news() {
 
 #[test]
 fn whoever_is_gone_for_good_can_be_forgotten() {
-    let mut cluster = Cluster::joined(3, &Config::lan());
+    let mut cluster = Cluster::joined(3, &Config::memberlist());
     assert!(!cluster.act(0, |node, now| node.forget(now, &name(0))), "itself");
     assert!(!cluster.act(0, |node, now| node.forget(now, &name(2))), "it is alive");
     cluster.crash(2);
@@ -94,16 +95,16 @@ fn whoever_is_gone_for_good_can_be_forgotten() {
     assert_eq!(cluster.state(0, 2), None, "and nobody brings it back");
     assert_eq!(cluster.node(0).stats().heals_tried, 0);
 
-    let mut cluster = bereaved(&Config::lan());
+    let mut cluster = bereaved(&Config::memberlist());
     assert!(cluster.act(0, |node, now| node.forget(now, &name(2))), "buried or not");
     assert_eq!(cluster.state(0, 2), None);
 }
 
 #[test]
 fn whoever_begins_anew_below_its_death_hears_of_it_when_it_joins() {
-    let mut cluster = bereaved(&Config::lan());
+    let mut cluster = bereaved(&Config::memberlist());
     // A plain memberlist counts from 1 after each restart.
-    cluster.start_at(2, Config::lan(), 1);
+    cluster.start_at(2, Config::memberlist(), 1);
     cluster.act(2, |node, now| node.join(now, &[addr(0)]));
     let all_meet = |cluster: &Cluster| (0..3).all(|index| cluster.node(index).live_members() == 3);
     assert!(cluster.run_until(3 * SECOND, all_meet));
@@ -152,7 +153,7 @@ fn exchanges_tell_of_graves_only_whom_it_concerns() {
         (&[(2, 2, alive)], 0),
         (&[(2, 1, dead)], 0),
     ] {
-        let mut cluster = bereaved(&Config::lan());
+        let mut cluster = bereaved(&Config::memberlist());
         let ours = answer_to(&mut cluster, theirs);
         assert_eq!(ours.len(), 2 + told, "{theirs:?}: {ours:?}");
         let buried = (name(2).to_string(), dead);
@@ -163,7 +164,7 @@ fn exchanges_tell_of_graves_only_whom_it_concerns() {
 #[test]
 fn a_buried_member_that_asks_is_told_if_its_datagram_is_worth_the_answer() {
     for (padding, is_told) in [(false, false), (true, true)] {
-        let mut cluster = bereaved(&Config::lan());
+        let mut cluster = bereaved(&Config::memberlist());
         cluster.sent.clear();
         let ping = if padding { ping_from(0, 2) } else { short_ping() };
         cluster.hear(0, 2, &ping);
@@ -179,10 +180,10 @@ fn a_buried_member_that_asks_is_told_if_its_datagram_is_worth_the_answer() {
 /// Whom it was told first did not believe such a number, so that nobody passed it on.
 #[test]
 fn a_refutation_that_has_not_arrived_is_repeated_to_who_answers_us_and_believes_us_dead() {
-    let still = crate::util::still(Config::lan());
+    let still = crate::util::still(Config::memberlist());
     let lively = Config {
         probe_interval: Some(SECOND),
-        gossip_interval: Config::lan().gossip_interval,
+        gossip_interval: Config::memberlist().gossip_interval,
         ..still.clone()
     };
     let mut cluster = Cluster::new(2, &still);
@@ -215,7 +216,7 @@ fn short_ping() -> Vec<u8> {
 
 #[test]
 fn the_dead_are_forgotten_in_the_end() {
-    let config = Config { remember_dead: 300 * SECOND, ..Config::lan() };
+    let config = Config { remember_dead: 300 * SECOND, ..Config::memberlist() };
     let mut cluster = bereaved(&config);
     assert!(cluster.state(0, 2).is_some());
     assert!(cluster.run_until(250 * SECOND, |cluster| cluster.state(0, 2).is_none()));

@@ -24,7 +24,7 @@ fn a_partition_heals_however_long_it_lasted() {
     const SIZE: usize = 8;
     let longest = if crate::is_whole() { 3_600 } else { 600 };
     for (first, lasts) in [(4, 30), (4, 600), (1, 600), (7, longest)] {
-        let mut cluster = Cluster::joined(SIZE, &Config::lan());
+        let mut cluster = Cluster::joined(SIZE, &Config::memberlist());
         part(&mut cluster, SIZE, first);
         cluster.run_for(lasts * SECOND);
         assert_eq!(cluster.node(0).live_members(), first);
@@ -40,7 +40,7 @@ fn a_partition_heals_however_long_it_lasted() {
 #[test]
 fn two_members_meet_again_soon_after_a_short_partition() {
     for seconds in [10, 15, 20, 25] {
-        let mut cluster = Cluster::joined(2, &Config::lan());
+        let mut cluster = Cluster::joined(2, &Config::memberlist());
         part(&mut cluster, 2, 1);
         cluster.run_for(seconds * SECOND);
         assert!(!all_see(&cluster, 2));
@@ -52,7 +52,7 @@ fn two_members_meet_again_soon_after_a_short_partition() {
 
 #[test]
 fn without_healing_a_long_partition_stays() {
-    let config = Config { heal_interval: None, ..Config::lan() };
+    let config = Config { heal_interval: None, ..Config::memberlist() };
     let mut cluster = Cluster::joined(4, &config);
     part(&mut cluster, 4, 2);
     cluster.run_for(600 * SECOND);
@@ -62,7 +62,7 @@ fn without_healing_a_long_partition_stays() {
 
 #[test]
 fn a_member_that_left_is_not_contacted_again() {
-    let mut cluster = Cluster::joined(3, &Config::lan());
+    let mut cluster = Cluster::joined(3, &Config::memberlist());
     cluster.act(2, Node::leave);
     cluster.run_for(10 * SECOND);
     cluster.crash(2);
@@ -75,7 +75,7 @@ fn a_member_that_left_is_not_contacted_again() {
 /// Its seed was there once, both started anew, and nobody asked to join again.
 #[test]
 fn seeds_are_tried_again_when_they_are_no_members() {
-    let mut cluster = Cluster::new(2, &Config::lan());
+    let mut cluster = Cluster::new(2, &Config::memberlist());
     cluster.act(1, |node, now| node.join(now, &[addr(0)]));
     cluster.run_for(SECOND);
     assert!(all_see(&cluster, 2));
@@ -83,7 +83,7 @@ fn seeds_are_tried_again_when_they_are_no_members() {
     cluster.run_for(10 * SECOND);
     cluster.crash(0);
     cluster.run_for(300 * SECOND);
-    cluster.start(0, Config::lan());
+    cluster.start(0, Config::memberlist());
     assert!(cluster.run_until(60 * SECOND, |cluster| all_see(cluster, 2)));
 }
 
@@ -91,8 +91,8 @@ fn seeds_are_tried_again_when_they_are_no_members() {
 #[test]
 fn whoever_is_alone_finds_its_seed_whomever_else_it_lost() {
     let mut cluster = Cluster::with(2, |index| match index {
-        0 => Config { heal_interval: None, ..Config::lan() },
-        _ => Config::lan(),
+        0 => Config { heal_interval: None, ..Config::memberlist() },
+        _ => Config::memberlist(),
     });
     cluster.act(1, |node, now| node.join(now, &[addr(0)]));
     cluster.run_for(SECOND);
@@ -110,7 +110,7 @@ fn whoever_is_alone_finds_its_seed_whomever_else_it_lost() {
 fn a_node_that_stood_still_condemns_nobody_and_survives() {
     const SIZE: usize = 5;
     for stood in [2, 20, 300] {
-        let mut cluster = Cluster::joined(SIZE, &Config::lan());
+        let mut cluster = Cluster::joined(SIZE, &Config::memberlist());
         cluster.run_for(10 * SECOND);
         cluster.stand_still(2, stood * SECOND);
         cluster.run_for((stood + 30) * SECOND);
@@ -128,7 +128,8 @@ fn a_node_that_stood_still_condemns_nobody_and_survives() {
 /// The timers run before what has come meanwhile is read.
 #[test]
 fn a_probe_that_was_to_fail_next_does_not_fail_at_the_moment_of_waking() {
-    let config = Config { probe_interval: Some(SECOND), ..crate::util::still(Config::lan()) };
+    let config =
+        Config { probe_interval: Some(SECOND), ..crate::util::still(Config::memberlist()) };
     let mut cluster = Cluster::new(2, &config);
     cluster.join_pairwise();
     cluster.run_for(5 * SECOND);
@@ -148,7 +149,7 @@ fn a_probe_that_was_to_fail_next_does_not_fail_at_the_moment_of_waking() {
 
 #[test]
 fn a_suspicion_that_ran_while_we_stood_still_gets_its_time_back() {
-    let mut cluster = Cluster::joined(3, &Config::lan());
+    let mut cluster = Cluster::joined(3, &Config::memberlist());
     cluster.isolate(2);
     let suspected =
         cluster.run_until(20 * SECOND, |cluster| cluster.state(0, 2) == Some(MemberState::Suspect));
@@ -164,7 +165,7 @@ fn a_suspicion_that_ran_while_we_stood_still_gets_its_time_back() {
 
 /// Node 0, alone among nodes that say nothing by themselves, suspects node 4, which is out of reach.
 fn suspicious() -> Cluster {
-    let still = crate::util::still(Config::lan());
+    let still = crate::util::still(Config::memberlist());
     // As rare as exchanges of state are in a large cluster.
     let rare = Some(3_600 * SECOND);
     let probing = Config {
@@ -172,7 +173,7 @@ fn suspicious() -> Cluster {
         push_pull_interval: rare,
         stagger: Stagger::Start,
         heal_interval: None,
-        ..Config::lan()
+        ..Config::memberlist()
     };
     let mut cluster =
         Cluster::with(5, |index| if index == 0 { probing.clone() } else { still.clone() });
@@ -212,10 +213,11 @@ fn a_node_that_wakes_asks_before_it_condemns() {
 /// lost.
 #[test]
 fn a_death_that_was_told_while_a_node_slept_is_a_suspicion() {
-    let config = Config { probe_interval: Some(SECOND), ..crate::util::still(Config::lan()) };
+    let config =
+        Config { probe_interval: Some(SECOND), ..crate::util::still(Config::memberlist()) };
     let mut cluster = Cluster::with(4, |index| match index {
         0 => config.clone(),
-        _ => crate::util::still(Config::lan()),
+        _ => crate::util::still(Config::memberlist()),
     });
     cluster.join_pairwise();
     cluster.run_for(5 * SECOND);
@@ -233,7 +235,7 @@ fn news_of_members_does_not_starve_rumours() {
     for len in [600, 1_200] {
         // Without anti-entropy, no news is shed.
         let config =
-            Config { rumor_mode: Mode::Classic, push_pull_interval: None, ..Config::lan() };
+            Config { rumor_mode: Mode::Classic, push_pull_interval: None, ..Config::memberlist() };
         let mut cluster = Cluster::joined(SIZE, &config);
         cluster.run_for(30 * SECOND);
         for stranger in 100..700 {
@@ -260,7 +262,7 @@ fn news_of_members_does_not_starve_rumours() {
 #[test]
 fn a_stranger_at_the_address_of_a_forgotten_seed_is_not_merged() {
     for (leaves, forgets_after) in [(true, 0), (true, 60), (false, 0), (false, 60)] {
-        let mut cluster = Cluster::new(3, &Config::lan());
+        let mut cluster = Cluster::new(3, &Config::memberlist());
         (0..2).for_each(|index| cluster.act(index, |node, now| node.join(now, &[addr(2)])));
         cluster.run_for(5 * SECOND);
         if leaves {
@@ -271,7 +273,7 @@ fn a_stranger_at_the_address_of_a_forgotten_seed_is_not_merged() {
         cluster.run_for(forgets_after * SECOND);
         (0..2).for_each(|index| cluster.act(index, |node, _| node.forget_seeds(&[addr(2)])));
         cluster.run_for(60 * SECOND);
-        cluster.start_as(2, 9, Config::lan());
+        cluster.start_as(2, 9, Config::memberlist());
         cluster.run_for(120 * SECOND);
         let sizes = [0, 1, 2].map(|index| cluster.node(index).live_members());
         assert_eq!(sizes, [2, 2, 1], "leaves: {leaves}, forgotten after {forgets_after} s");
@@ -280,13 +282,13 @@ fn a_stranger_at_the_address_of_a_forgotten_seed_is_not_merged() {
 
 #[test]
 fn a_seed_that_is_no_longer_retried_still_heals() {
-    let mut cluster = Cluster::new(1, &Config::lan());
+    let mut cluster = Cluster::new(1, &Config::memberlist());
     cluster.grow(2);
     cluster.act(0, |node, now| node.join(now, &[addr(1)]));
     cluster.act(0, |node, _| node.stop_joining(&[addr(1)]));
     cluster.run_for(SECOND);
     assert_eq!(cluster.node(0).gauges().seeds_waiting(), 0);
-    cluster.start(1, Config::lan());
+    cluster.start(1, Config::memberlist());
     assert!(cluster.run_until(31 * SECOND, |cluster| all_see(cluster, 2)));
 }
 
@@ -294,7 +296,7 @@ fn a_seed_that_is_no_longer_retried_still_heals() {
 #[test]
 fn a_partition_heals_soon_however_many_members_were_killed_before() {
     const SIZE: usize = 6;
-    let mut cluster = Cluster::joined(SIZE, &Config::lan());
+    let mut cluster = Cluster::joined(SIZE, &Config::memberlist());
     for index in 0..SIZE {
         cluster.act(index, |node, _| node.forget_seeds(&[addr(0)]));
         for worker in 100..200 {

@@ -11,7 +11,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
 fn a_join_makes_both_sides_know_each_other_at_once() {
-    let mut cluster = Cluster::new(2, &Config::lan());
+    let mut cluster = Cluster::new(2, &Config::memberlist());
     cluster.act(1, |node, now| node.join(now, &[addr(0)]));
     cluster.run_for(Duration::from_millis(10));
     assert_eq!(cluster.node(0).live_members(), 2);
@@ -27,7 +27,7 @@ fn a_join_makes_both_sides_know_each_other_at_once() {
 
 #[test]
 fn newcomers_spread_by_gossip() {
-    let cluster = Cluster::joined(20, &Config::lan());
+    let cluster = Cluster::joined(20, &Config::memberlist());
     for index in 0..20 {
         assert_eq!(cluster.node(index).members().count(), 20);
     }
@@ -35,7 +35,7 @@ fn newcomers_spread_by_gossip() {
 
 #[test]
 fn the_own_address_among_the_seeds_is_skipped() {
-    let mut cluster = Cluster::new(1, &Config::lan());
+    let mut cluster = Cluster::new(1, &Config::memberlist());
     cluster.act(0, |node, now| node.join(now, &[addr(0)]));
     assert_eq!(cluster.node(0).gauges().seeds_waiting(), 0);
     assert_eq!(cluster.node(0).stats().streams, 0);
@@ -45,7 +45,7 @@ fn the_own_address_among_the_seeds_is_skipped() {
 #[test]
 fn whoever_is_alone_calls_its_own_address_and_tells_nothing_of_it() {
     for is_reached in [true, false] {
-        let mut cluster = Cluster::new(1, &Config::lan());
+        let mut cluster = Cluster::new(1, &Config::memberlist());
         cluster.act(0, |node, now| node.join(now, &[addr(0)]));
         if !is_reached {
             cluster.cut_streams(0, 0);
@@ -65,7 +65,7 @@ fn whoever_is_alone_calls_its_own_address_and_tells_nothing_of_it() {
 
 #[test]
 fn a_seed_that_nobody_wants_any_more_is_not_tried_again() {
-    let mut cluster = Cluster::new(1, &Config::lan());
+    let mut cluster = Cluster::new(1, &Config::memberlist());
     cluster.act(0, |node, now| node.join(now, &[addr(8), addr(9)]));
     cluster.act(0, |node, _| node.forget_seeds(&[addr(9)]));
     assert_eq!(cluster.node(0).gauges().seeds_waiting(), 1);
@@ -79,7 +79,7 @@ fn a_seed_that_nobody_wants_any_more_is_not_tried_again() {
 
 #[test]
 fn seeds_beyond_the_limit_are_counted() {
-    let mut cluster = Cluster::new(1, &Config::lan());
+    let mut cluster = Cluster::new(1, &Config::memberlist());
     let seeds: Vec<_> = (1..=rumormill::SEEDS_MAX + 3).map(addr).collect();
     cluster.act(0, |node, now| node.join(now, &seeds));
     let stats = cluster.node(0).stats();
@@ -88,7 +88,7 @@ fn seeds_beyond_the_limit_are_counted() {
 
 #[test]
 fn state_too_long_for_peers_is_left_out_and_counted() {
-    let mut cluster = Cluster::new(2, &Config::lan());
+    let mut cluster = Cluster::new(2, &Config::memberlist());
     let max = rumormill::wire::stream::USER_STATE_MAX as usize;
     cluster.act(0, |node, _| {
         node.set_channel_state(Channel(1), Bytes::from(vec![7; max]));
@@ -105,9 +105,9 @@ fn states_near_the_limit_arrive_or_are_told_and_never_keep_anybody_out() {
     const MIB: usize = 1 << 20;
     let mut keyring = Keyring::new();
     keyring.install(Key::new(&[1; 16]).unwrap()).unwrap();
-    let with_key = Config { keyring, ..Config::lan() };
-    let small = Config { stream_message_max: MIB, ..Config::lan() };
-    let compressing = Config { compression: true, ..Config::lan() };
+    let with_key = Config { keyring, ..Config::memberlist() };
+    let small = Config { stream_message_max: MIB, ..Config::memberlist() };
+    let compressing = Config { compression: true, ..Config::memberlist() };
     for (config, len, arrives) in [
         (&with_key, 20 * MIB - 1_000, true),
         (&with_key, 20 * MIB - 30, false),
@@ -131,7 +131,7 @@ fn states_near_the_limit_arrive_or_are_told_and_never_keep_anybody_out() {
 
 #[test]
 fn an_unreachable_seed_is_retried_until_it_answers() {
-    let mut cluster = Cluster::new(2, &Config::lan());
+    let mut cluster = Cluster::new(2, &Config::memberlist());
     cluster.crash(0);
     cluster.act(1, |node, now| node.join(now, &[addr(0)]));
     cluster.run_for(60 * SECOND);
@@ -145,17 +145,17 @@ fn an_unreachable_seed_is_retried_until_it_answers() {
         .collect();
     assert!(failures.len() >= 4, "{failures:?}");
     assert!(failures.iter().all(|(_, reason)| *reason == StreamFailure::Connection));
-    cluster.start(0, Config::lan());
+    cluster.start(0, Config::memberlist());
     assert!(cluster.run_until(60 * SECOND, |cluster| cluster.node(1).live_members() == 2));
     assert_eq!(cluster.node(1).gauges().seeds_waiting(), 0);
 }
 
 #[test]
 fn a_seed_that_swallows_everything_costs_the_stream_timeout() {
-    let mut cluster = Cluster::new(2, &Config::lan());
+    let mut cluster = Cluster::new(2, &Config::memberlist());
     cluster.cut(1, 0);
     cluster.act(1, |node, now| node.join(now, &[addr(0)]));
-    cluster.run_for(Config::lan().stream_timeout - Duration::from_millis(1));
+    cluster.run_for(Config::memberlist().stream_timeout - Duration::from_millis(1));
     assert!(!cluster.facts(1).iter().any(|fact| matches!(fact, EventKind::SeedFailed { .. })));
     cluster.run_for(Duration::from_millis(1));
     let told = cluster.facts(1);
@@ -167,7 +167,7 @@ fn a_seed_that_swallows_everything_costs_the_stream_timeout() {
 
 #[test]
 fn clusters_with_different_labels_do_not_merge() {
-    let labelled = |label: &str| Config { label: label.into(), ..Config::lan() };
+    let labelled = |label: &str| Config { label: label.into(), ..Config::memberlist() };
     let mut cluster = Cluster::with(3, |index| labelled(if index == 2 { "green" } else { "blue" }));
     for index in 1..3 {
         cluster.act(index, |node, now| node.join(now, &[addr(0)]));
@@ -179,7 +179,7 @@ fn clusters_with_different_labels_do_not_merge() {
 
 #[test]
 fn both_sides_hear_why_a_stranger_was_refused() {
-    let labelled = |label: &str| Config { label: label.into(), ..Config::lan() };
+    let labelled = |label: &str| Config { label: label.into(), ..Config::memberlist() };
     let mut cluster = Cluster::with(2, |index| labelled(["blue", "green"][index]));
     cluster.act(1, |node, now| node.join(now, &[addr(0)]));
     cluster.run_for(9 * SECOND);
@@ -200,7 +200,7 @@ fn a_running_cluster_gets_a_label_in_three_rounds() {
     let mut with_key = Keyring::new();
     with_key.install(Key::new(&[7; 16]).unwrap()).unwrap();
     for keyring in [Keyring::new(), with_key] {
-        let none = Config { keyring, ..Config::lan() };
+        let none = Config { keyring, ..Config::memberlist() };
         let round = |label_incoming, label_outgoing| {
             let label = b"blue".to_vec();
             Config { label, label_incoming, label_outgoing, ..none.clone() }
@@ -225,7 +225,7 @@ fn a_label_is_needed_to_join_a_labelled_cluster_with_and_without_a_key() {
     with_key.install(Key::new(&[7; 16]).unwrap()).unwrap();
     for keyring in [Keyring::new(), with_key] {
         let labels = ["blah", "blah", "", "not-blah"];
-        let config = Config { keyring, ..Config::lan() };
+        let config = Config { keyring, ..Config::memberlist() };
         let mut cluster =
             Cluster::with(4, |index| Config { label: labels[index].into(), ..config.clone() });
         for (index, live) in [(1, 2), (2, 1), (3, 1)] {
@@ -241,7 +241,7 @@ fn a_label_is_needed_to_join_a_labelled_cluster_with_and_without_a_key() {
 /// One that accepts the connection and then says nothing.
 #[test]
 fn a_seed_that_never_answers_fails_in_time() {
-    let config = Config { stream_timeout: Duration::from_millis(50), ..Config::lan() };
+    let config = Config { stream_timeout: Duration::from_millis(50), ..Config::memberlist() };
     let mut cluster = Cluster::new(2, &config);
     cluster.cut(0, 1);
     cluster.act(1, |node, now| node.join(now, &[addr(0)]));
@@ -256,7 +256,7 @@ fn a_seed_that_never_answers_fails_in_time() {
 
 #[test]
 fn a_late_joiner_gets_the_state_of_all_channels() {
-    let mut cluster = Cluster::new(2, &Config::lan());
+    let mut cluster = Cluster::new(2, &Config::memberlist());
     let (one, two) = (Channel(1), Channel(2));
     cluster.act(0, |node, _| {
         node.set_channel_state(one, Bytes::from_static(b"first"));
@@ -281,9 +281,9 @@ fn a_late_joiner_gets_the_state_of_all_channels() {
 
 #[test]
 fn incompatible_versions_refuse_the_whole_exchange() {
-    let serf = Config { delegate_version: [2, 5, 4], ..Config::lan() };
+    let serf = Config { delegate_version: [2, 5, 4], ..Config::memberlist() };
     let mut cluster =
-        Cluster::with(2, |index| if index == 0 { serf.clone() } else { Config::lan() });
+        Cluster::with(2, |index| if index == 0 { serf.clone() } else { Config::memberlist() });
     cluster.act(1, |node, now| node.join(now, &[addr(0)]));
     cluster.run_for(SECOND);
     assert_eq!(cluster.node(0).live_members(), 1);
@@ -295,7 +295,7 @@ fn incompatible_versions_refuse_the_whole_exchange() {
 #[test]
 fn a_statement_with_versions_unlike_ours_does_not_block_joins() {
     for versions in [[1, 7, 6, 0, 0, 0], [3, 5, 3, 0, 0, 0], [1, 5, 2, 2, 5, 4]] {
-        let mut cluster = Cluster::new(3, &Config::lan());
+        let mut cluster = Cluster::new(3, &Config::memberlist());
         cluster.act(1, |node, now| node.join(now, &[addr(0)]));
         cluster.run_for(SECOND);
         let ghost = crate::util::alive_with_versions(9, addr(9), 1, versions);
@@ -309,7 +309,7 @@ fn a_statement_with_versions_unlike_ours_does_not_block_joins() {
 
 #[test]
 fn versions_that_a_node_never_said_of_itself_are_refuted() {
-    let mut cluster = Cluster::new(1, &Config::lan());
+    let mut cluster = Cluster::new(1, &Config::memberlist());
     let forged = crate::util::alive_with_versions(0, addr(0), 1, [1, 7, 6, 0, 0, 0]);
     cluster.act(0, |node, now| node.handle_packet(now, addr(9), &forged)).unwrap();
     assert_eq!(cluster.node(0).stats().refutations, 1);
@@ -317,9 +317,9 @@ fn versions_that_a_node_never_said_of_itself_are_refuted() {
 
 #[test]
 fn nobody_beyond_the_limit_is_taken_in() {
-    let config = Config { members_max: 3, ..Config::lan() };
+    let config = Config { members_max: 3, ..Config::memberlist() };
     let mut cluster =
-        Cluster::with(5, |index| if index == 0 { config.clone() } else { Config::lan() });
+        Cluster::with(5, |index| if index == 0 { config.clone() } else { Config::memberlist() });
     for index in 1..5 {
         cluster.act(index, |node, now| node.join(now, &[addr(0)]));
     }
@@ -330,7 +330,7 @@ fn nobody_beyond_the_limit_is_taken_in() {
 
 #[test]
 fn names_at_one_address_are_limited() {
-    let mut cluster = Cluster::new(1, &Config::lan());
+    let mut cluster = Cluster::new(1, &Config::memberlist());
     for index in 1..100 {
         let alive = crate::util::alive_message(index, addr(200), 1);
         cluster.act(0, |node, now| node.handle_packet(now, addr(200), &alive)).unwrap();
@@ -341,7 +341,7 @@ fn names_at_one_address_are_limited() {
 
 #[test]
 fn two_nodes_with_one_name_are_reported_and_the_first_keeps_it() {
-    let mut cluster = Cluster::joined(2, &Config::lan());
+    let mut cluster = Cluster::joined(2, &Config::memberlist());
     cluster.facts(0);
     let twin = crate::util::alive_message(1, addr(9), 5);
     for _ in 0..3 {

@@ -158,7 +158,7 @@ fn view(cluster: &Cluster) -> Vec<MemberView> {
 
 /// A node that has met all members in their first incarnation, and does nothing by itself.
 fn newcomer() -> Cluster {
-    let mut cluster = Cluster::new(1, &still(Config::lan()));
+    let mut cluster = Cluster::new(1, &still(Config::memberlist()));
     for member in 1..=MEMBERS {
         say(&mut cluster, (member, 1, Claim::Alive));
     }
@@ -237,7 +237,7 @@ struct Repetition {
 }
 
 fn repetitions() -> impl Strategy<Value = Repetition> {
-    let usual = still(Config::lan());
+    let usual = still(Config::memberlist());
     let configs = [
         usual.clone(),
         Config { protocol_version: 1, ..usual.clone() },
@@ -272,7 +272,7 @@ fn repetitions() -> impl Strategy<Value = Repetition> {
 /// form of its map's length.
 fn seen_after(repetition: &Repetition, is_longer: bool) -> (Vec<String>, Stats) {
     let Repetition { config, about, accused, from, step, changes } = repetition;
-    let mut cluster = Cluster::new(1, &still(Config::lan()));
+    let mut cluster = Cluster::new(1, &still(Config::memberlist()));
     let mut known = [0, 1, 2, 3].map(|member| of_life(member, 2, addr(member)));
     // The other form of an address, and a port that is not the node's own.
     CHANGES[1].1(&mut known[2]);

@@ -10,7 +10,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
 fn a_member_that_leaves_is_seen_as_left_by_all_and_never_as_a_failure() {
-    let mut cluster = Cluster::joined(10, &Config::lan());
+    let mut cluster = Cluster::joined(10, &Config::memberlist());
     cluster.act(9, Node::leave);
     assert!(cluster.run_until(10 * SECOND, |cluster| {
         (0..9).all(|index| cluster.state(index, 9) == Some(MemberState::Left))
@@ -25,7 +25,7 @@ fn a_member_that_leaves_is_seen_as_left_by_all_and_never_as_a_failure() {
 
 #[test]
 fn after_a_leave_each_side_counts_the_other_alone() {
-    let mut cluster = Cluster::joined(2, &Config::lan());
+    let mut cluster = Cluster::joined(2, &Config::memberlist());
     cluster.act(1, Node::leave);
     assert!(cluster.run_until(SECOND, |cluster| cluster.state(0, 1) == Some(MemberState::Left)));
     assert_eq!((cluster.node(0).live_members(), cluster.node(1).live_members()), (1, 1));
@@ -34,7 +34,7 @@ fn after_a_leave_each_side_counts_the_other_alone() {
 
 #[test]
 fn leaving_is_done_when_the_leave_message_was_sent_often_enough() {
-    let mut cluster = Cluster::joined(3, &Config::lan());
+    let mut cluster = Cluster::joined(3, &Config::memberlist());
     cluster.run_for(5 * SECOND);
     cluster.facts(2);
     cluster.act(2, Node::leave);
@@ -46,14 +46,14 @@ fn leaving_is_done_when_the_leave_message_was_sent_often_enough() {
 
 #[test]
 fn a_lone_node_leaves_at_once() {
-    let mut cluster = Cluster::new(1, &Config::lan());
+    let mut cluster = Cluster::new(1, &Config::memberlist());
     cluster.act(0, Node::leave);
     assert!(matches!(cluster.facts(0).last(), Some(EventKind::LeaveDone)));
 }
 
 #[test]
 fn leaving_ends_in_bounded_time_when_nothing_can_be_sent() {
-    let config = Config { gossip_interval: None, probe_interval: None, ..Config::lan() };
+    let config = Config { gossip_interval: None, probe_interval: None, ..Config::memberlist() };
     let mut cluster = Cluster::joined(2, &config);
     cluster.act(1, Node::leave);
     cluster.run_for(4_999 * SECOND / 1_000);
@@ -64,7 +64,7 @@ fn leaving_ends_in_bounded_time_when_nothing_can_be_sent() {
 
 #[test]
 fn a_node_that_leaves_does_not_refute_and_starts_nothing_new() {
-    let mut cluster = Cluster::joined(2, &Config::lan());
+    let mut cluster = Cluster::joined(2, &Config::memberlist());
     cluster.act(1, Node::leave);
     let before = cluster.node(1).local().incarnation;
     for kind in [Accuse::Suspect, Accuse::Dead] {
@@ -82,7 +82,7 @@ fn a_node_that_leaves_does_not_refute_and_starts_nothing_new() {
 
 #[test]
 fn a_node_that_left_still_answers_and_outlives_its_own_reaping() {
-    let config = Config { remember_dead: Duration::ZERO, ..Config::lan() };
+    let config = Config { remember_dead: Duration::ZERO, ..Config::memberlist() };
     let mut cluster = Cluster::joined(3, &config);
     cluster.act(2, Node::leave);
     cluster.run_for(200 * SECOND);
@@ -92,7 +92,7 @@ fn a_node_that_left_still_answers_and_outlives_its_own_reaping() {
 
 #[test]
 fn the_name_of_one_who_left_is_free_for_another_address_after_a_while() {
-    let mut cluster = Cluster::joined(3, &Config::lan());
+    let mut cluster = Cluster::joined(3, &Config::memberlist());
     cluster.act(2, Node::leave);
     assert!(
         cluster.run_until(2 * SECOND, |cluster| { cluster.state(0, 2) == Some(MemberState::Left) })
@@ -112,7 +112,7 @@ fn the_name_of_one_who_left_is_free_for_another_address_after_a_while() {
 
 #[test]
 fn a_leave_message_goes_before_all_other_news() {
-    let quiet = Config { probe_interval: None, push_pull_interval: None, ..Config::lan() };
+    let quiet = Config { probe_interval: None, push_pull_interval: None, ..Config::memberlist() };
     let mut cluster = Cluster::joined(2, &quiet);
     cluster.run_for(5 * SECOND);
     cluster.cut(1, 0);
@@ -194,7 +194,8 @@ fn an_intent_that_cannot_be_sent_delays_the_leave_message_for_a_bounded_time() {
 
 #[test]
 fn a_node_that_advertises_nothing_is_a_plain_one_to_others() {
-    let mut cluster = Cluster::with(2, |index| Config { advertise: index == 0, ..Config::lan() });
+    let mut cluster =
+        Cluster::with(2, |index| Config { advertise: index == 0, ..Config::memberlist() });
     cluster.join_all();
     assert!(cluster.node(1).member(crate::util::name(0).as_bytes()).unwrap().advert.is_some());
     for meta in [&b""[..], b"\xff\x81\xa4role\xa3web"] {

@@ -19,7 +19,7 @@ const INTERVAL: Duration = Duration::from_millis(200);
 const TIMEOUT: Duration = Duration::from_millis(10);
 
 fn probing() -> Config {
-    Config { probe_interval: Some(INTERVAL), probe_timeout: TIMEOUT, ..still(Config::lan()) }
+    Config { probe_interval: Some(INTERVAL), probe_timeout: TIMEOUT, ..still(Config::memberlist()) }
 }
 
 /// Node 0 and this many others that understand protocols up to `protocol_max`.
@@ -283,7 +283,7 @@ fn a_node_without_a_health_score_begins_no_extra_probes() {
 fn accused(size: usize) -> Cluster {
     let mut world = Cluster::new(
         1,
-        &Config { suspicion_mult: 5, suspicion_max_mult: 2, ..still(Config::lan()) },
+        &Config { suspicion_mult: 5, suspicion_max_mult: 2, ..still(Config::memberlist()) },
     );
     for index in 1..size {
         world.hear(0, index, &alive(index, |_| ()));

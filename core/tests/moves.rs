@@ -9,6 +9,10 @@ use rumormill::{
 
 const SECOND: Duration = Duration::from_secs(1);
 
+fn classic_wan() -> Config {
+    Config { rumor_mode: rumormill::Mode::Classic, ..Config::wan() }
+}
+
 fn keyed(config: Config) -> Config {
     let mut keyring = Keyring::new();
     keyring.install(Key::new(&[7; 16]).unwrap()).unwrap();
@@ -52,7 +56,7 @@ fn has_lost(cluster: &Cluster, index: usize) -> bool {
 fn with_a_key_a_killed_member_moves_within_three_probe_intervals() {
     let largest = if crate::is_whole() { 100 } else { 16 };
     for (size, config, lose_one_in) in
-        [(2, Config::lan(), 0), (5, Config::wan(), 0), (largest, Config::quick(), 20)]
+        [(2, Config::memberlist(), 0), (5, classic_wan(), 0), (largest, Config::quick(), 20)]
     {
         let config = keyed(config);
         let mut cluster = settled(size, &config);
@@ -73,7 +77,7 @@ fn with_a_key_a_killed_member_moves_within_three_probe_intervals() {
 
 #[test]
 fn neither_a_lower_incarnation_nor_a_new_name_at_the_old_address_delays_a_move() {
-    let config = keyed(Config::lan());
+    let config = keyed(Config::memberlist());
     let mut cluster = settled(4, &config);
     for _ in 0..200 {
         cluster.act(1, |node, now| node.set_meta(now, b"")).unwrap();
@@ -90,7 +94,7 @@ fn neither_a_lower_incarnation_nor_a_new_name_at_the_old_address_delays_a_move()
 #[test]
 fn after_a_leave_a_name_moves_even_at_a_member_that_missed_the_leave() {
     for deaf in [0, 2] {
-        let config = Config { push_pull_interval: None, ..Config::wan() };
+        let config = Config { push_pull_interval: None, ..classic_wan() };
         let mut cluster = settled(5, &config);
         cluster.isolate(deaf);
         cluster.act(1, Node::leave);
@@ -106,7 +110,7 @@ fn after_a_leave_a_name_moves_even_at_a_member_that_missed_the_leave() {
 
 #[test]
 fn a_name_moves_once_the_process_that_left_has_ended() {
-    let config = Config::wan();
+    let config = classic_wan();
     let mut cluster = settled(3, &config);
     cluster.act(1, Node::leave);
     cluster.run_for(2 * SECOND);
@@ -119,9 +123,9 @@ fn a_name_moves_once_the_process_that_left_has_ended() {
 
 #[test]
 fn without_an_enforced_key_a_silent_member_keeps_its_name() {
-    let lenient = Config { verify_incoming: false, ..keyed(Config::lan()) };
-    let reserving = Config { reclaim_after: None, ..keyed(Config::lan()) };
-    for config in [Config::lan(), lenient, reserving] {
+    let lenient = Config { verify_incoming: false, ..keyed(Config::memberlist()) };
+    let reserving = Config { reclaim_after: None, ..keyed(Config::memberlist()) };
+    for config in [Config::memberlist(), lenient, reserving] {
         let mut cluster = settled(3, &config);
         cluster.crash(1);
         start_claimant(&mut cluster, &config);
@@ -132,7 +136,7 @@ fn without_an_enforced_key_a_silent_member_keeps_its_name() {
 #[test]
 fn a_node_that_admits_successors_frees_the_name_of_a_dead_member_but_no_other_node_does() {
     for reclaim_after in [Config::wan().reclaim_after, None] {
-        let config = Config { reclaim_after, ..Config::wan() };
+        let config = Config { reclaim_after, ..classic_wan() };
         let mut cluster = settled(3, &config);
         cluster.crash(1);
         let is_dead =
@@ -150,7 +154,7 @@ fn a_node_that_admits_successors_frees_the_name_of_a_dead_member_but_no_other_no
 
 #[test]
 fn a_node_that_admits_successors_keeps_the_name_for_a_member_that_answers() {
-    let config = Config::lan();
+    let config = Config::memberlist();
     let mut cluster = settled(3, &config);
     cluster.act(0, Node::admit_successors);
     cluster.start_as(3, 1, config);
@@ -161,7 +165,7 @@ fn a_node_that_admits_successors_keeps_the_name_for_a_member_that_answers() {
 
 #[test]
 fn a_silent_address_gets_three_pings_and_must_wait_for_the_name() {
-    let mut cluster = settled(3, &Config::lan());
+    let mut cluster = settled(3, &Config::memberlist());
     cluster.crash(1);
     cluster.hear(0, 2, &accusation(Accuse::Dead, 1, 1, 1));
     (2..20).for_each(|incarnation| cluster.hear(0, 2, &alive_message(1, addr(3), incarnation)));
@@ -171,8 +175,8 @@ fn a_silent_address_gets_three_pings_and_must_wait_for_the_name() {
 
 #[test]
 fn a_false_leave_message_does_not_give_the_name_to_a_claimant_that_answers() {
-    let mut cluster = settled(3, &Config::lan());
-    cluster.start_as(3, 1, Config::lan());
+    let mut cluster = settled(3, &Config::memberlist());
+    cluster.start_as(3, 1, Config::memberlist());
     cluster.cut_datagrams(0, 1);
     cluster.cut_datagrams(0, 2);
     cluster.hear(0, 3, &accusation(Accuse::Dead, 1, 1, 1));
@@ -185,7 +189,7 @@ fn a_false_leave_message_does_not_give_the_name_to_a_claimant_that_answers() {
 
 #[test]
 fn a_broken_link_does_not_cost_the_owner_its_name() {
-    let config = keyed(Config::lan());
+    let config = keyed(Config::memberlist());
     let mut cluster = settled(4, &config);
     cluster.cut(0, 1);
     cluster.cut(4, 1);
@@ -197,7 +201,7 @@ fn a_broken_link_does_not_cost_the_owner_its_name() {
 /// The claimant starts during a short partition. The bits of `side` are the nodes that stay with the owner.
 #[test]
 fn two_live_claimants_end_with_one_winner() {
-    let config = keyed(Config::lan());
+    let config = keyed(Config::memberlist());
     let all = (2..7).flat_map(|size| (2..1 << size).step_by(4).map(move |side| (size, side)));
     for (size, side) in all.step_by(if crate::is_whole() { 1 } else { 6 }) {
         let mut cluster = settled(size, &config);
@@ -220,7 +224,7 @@ fn two_live_claimants_end_with_one_winner() {
 #[test]
 fn the_application_is_asked_before_a_name_moves() {
     for verdict in [Verdict::Accept, Verdict::Refuse] {
-        let config = keyed(Config::lan());
+        let config = keyed(Config::memberlist());
         let mut cluster = Cluster::with(2, |it| Config { ask_joins: it == 0, ..config.clone() });
         let answer = |cluster: &mut Cluster, verdict| {
             cluster.run_for(2 * SECOND);
@@ -251,9 +255,9 @@ fn senders(cluster: &mut Cluster, index: usize) -> Vec<Sender> {
 /// The name 9 replaces the name 1 at its address. Late gossip then also puts the name 8, of memberlist, there.
 #[test]
 fn a_new_name_neither_sends_nor_receives_as_its_predecessors() {
-    let mut cluster = settled(3, &Config::lan());
+    let mut cluster = settled(3, &Config::memberlist());
     cluster.crash(1);
-    cluster.start_as(1, 9, Config::lan());
+    cluster.start_as(1, 9, Config::memberlist());
     cluster.act(1, |node, now| node.join(now, &[addr(0)]));
     cluster.run_for(SECOND / 10);
     let send = |cluster: &mut Cluster, from, to, delivery| {

@@ -43,8 +43,8 @@ fn home_of(cluster: &Cluster, index: usize, named: usize) -> Option<SocketAddr> 
 #[test]
 fn a_newcomer_is_told_that_its_name_is_taken_before_its_join_is_done() {
     for seeds in [&[0][..], &[1], &[2, 1, 0]] {
-        let mut cluster = trio(4, &Config::lan());
-        cluster.start_as(3, 1, Config::lan());
+        let mut cluster = trio(4, &Config::memberlist());
+        cluster.start_as(3, 1, Config::memberlist());
         let seeds: Vec<_> = seeds.iter().copied().map(addr).collect();
         cluster.act(3, |node, now| node.join(now, &seeds));
         cluster.run_for(SECOND);
@@ -60,8 +60,8 @@ fn a_newcomer_is_told_that_its_name_is_taken_before_its_join_is_done() {
 
 #[test]
 fn each_join_under_a_taken_name_is_told_so() {
-    let mut cluster = trio(4, &Config::lan());
-    cluster.start_as(3, 1, Config::lan());
+    let mut cluster = trio(4, &Config::memberlist());
+    cluster.start_as(3, 1, Config::memberlist());
     for seed in [0, 1, 2] {
         cluster.act(3, |node, now| node.join(now, &[addr(seed)]));
         cluster.run_for(SECOND);
@@ -73,11 +73,11 @@ fn each_join_under_a_taken_name_is_told_so() {
 #[test]
 fn of_two_that_stand_alone_the_second_is_told_whoever_asks_first() {
     for later in [0, 1, 2, 3, 5, 700, 1_100, 5_000, 40_000] {
-        let mut cluster = Cluster::new(1, &Config::lan());
+        let mut cluster = Cluster::new(1, &Config::memberlist());
         cluster.grow(2);
         cluster.act(0, |node, now| node.join(now, &[addr(1)]));
         cluster.run_for(later * MILLI);
-        cluster.start_as(1, 0, Config::lan());
+        cluster.start_as(1, 0, Config::memberlist());
         cluster.act(1, |node, now| node.join(now, &[addr(0)]));
         cluster.run_for(120 * SECOND);
         assert_eq!(losers(&mut cluster), [(1, addr(0))], "{later} ms later");
@@ -96,10 +96,10 @@ fn the_owner_is_never_told_that_it_lost_and_the_newcomer_always() {
     };
     let worlds = if crate::is_whole() { 300 } else { 30 };
     for world in 0..worlds {
-        let mut cluster = trio(4, &Config::lan());
+        let mut cluster = trio(4, &Config::memberlist());
         cluster.lose_one_in = [0, 3, 10][draw(3) as usize];
         cluster.latency = (1 + draw(80) as u32) * MILLI;
-        cluster.start_as(3, 1, Config::lan());
+        cluster.start_as(3, 1, Config::memberlist());
         for _ in 0..1 + draw(4) {
             let (who, seed) = if draw(3) == 0 { (1, 3) } else { (3, draw(3) as usize) };
             cluster.act(who, |node, now| node.join(now, &[addr(seed)]));
@@ -112,7 +112,7 @@ fn the_owner_is_never_told_that_it_lost_and_the_newcomer_always() {
         assert_eq!(told, [(3, addr(1))], "world {world}");
         if draw(2) == 0 {
             cluster.crash(1);
-            cluster.start_as(1, 1, Config::lan());
+            cluster.start_as(1, 1, Config::memberlist());
             let seeds = [[3, 0], [0, 3]][draw(2) as usize].map(addr);
             cluster.act(1, |node, now| node.join(now, &seeds));
         }
@@ -123,7 +123,7 @@ fn the_owner_is_never_told_that_it_lost_and_the_newcomer_always() {
 
 #[test]
 fn a_lost_name_is_left_without_a_word() {
-    for config in [Config::lan(), Config { advertise: false, ..Config::serf() }] {
+    for config in [Config::memberlist(), Config { advertise: false, ..Config::serf() }] {
         let mut cluster = trio(4, &config);
         cluster.start_as(3, 1, config.clone());
         cluster.act(3, |node, now| node.join(now, &[addr(0)]));
@@ -153,8 +153,8 @@ fn a_lost_name_is_left_without_a_word() {
 #[test]
 fn a_lost_name_stays_lost_while_another_seed_is_heard() {
     for pause in 0..20 {
-        let mut cluster = trio(4, &Config::lan());
-        cluster.start_as(3, 1, Config::lan());
+        let mut cluster = trio(4, &Config::memberlist());
+        cluster.start_as(3, 1, Config::memberlist());
         cluster.act(3, |node, now| node.join(now, &[addr(0)]));
         cluster.run_for(SECOND);
         assert_eq!(losers(&mut cluster), [(3, addr(1))]);
@@ -175,11 +175,11 @@ fn a_lost_name_stays_lost_while_another_seed_is_heard() {
 /// The old one has left but still answers, and the new one asks a member that has not received the leave message.
 #[test]
 fn whoever_takes_the_place_of_one_that_leaves_is_not_told_that_it_lives() {
-    let mut cluster = trio(4, &Config::lan());
+    let mut cluster = trio(4, &Config::memberlist());
     cluster.cut(1, 0);
     cluster.cut(1, 2);
     cluster.act(1, Node::leave);
-    cluster.start_as(3, 1, Config::lan());
+    cluster.start_as(3, 1, Config::memberlist());
     cluster.act(3, |node, now| node.join(now, &[addr(0)]));
     cluster.run_for(5 * SECOND);
     assert_eq!(losers(&mut cluster), []);
@@ -188,13 +188,13 @@ fn whoever_takes_the_place_of_one_that_leaves_is_not_told_that_it_lives() {
 /// How long after the last of the others found its old self dead a member was seen elsewhere by all, if it
 /// was started there at once.
 fn restart_elsewhere(size: usize, home: SocketAddr) -> Duration {
-    let mut cluster = Cluster::joined(size, &Config::lan());
+    let mut cluster = Cluster::joined(size, &Config::memberlist());
     cluster.homes.insert(size, home);
     cluster.grow(size + 1);
     cluster.run_for(60 * SECOND);
     losers(&mut cluster);
     cluster.crash(1);
-    cluster.start_as(size, 1, Config::lan());
+    cluster.start_as(size, 1, Config::memberlist());
     cluster.act(size, |node, now| node.join(now, &[addr(0)]));
     let others = || (0..size).filter(|&index| index != 1);
     let state = |cluster: &Cluster, index| {
@@ -231,7 +231,7 @@ fn a_member_that_restarts_elsewhere_is_back_soon_after_its_death_is_found() {
 /// The last probe of its former self ends after it is back, and that one counted higher.
 #[test]
 fn a_member_that_is_back_is_not_accused_for_its_former_self() {
-    let mut cluster = Cluster::joined(2, &Config::lan());
+    let mut cluster = Cluster::joined(2, &Config::memberlist());
     cluster.homes.insert(2, SocketAddr::new(addr(1).ip(), 9_000));
     cluster.grow(3);
     for _ in 0..200 {
@@ -239,7 +239,7 @@ fn a_member_that_is_back_is_not_accused_for_its_former_self() {
     }
     cluster.run_for(5 * SECOND);
     cluster.crash(1);
-    cluster.start_as(2, 1, Config::lan());
+    cluster.start_as(2, 1, Config::memberlist());
     cluster.act(2, |node, now| node.join(now, &[addr(0)]));
     let is_back = |cluster: &Cluster| home_of(cluster, 0, 1) == Some(cluster.home(2));
     assert!(cluster.run_until(30 * SECOND, is_back));
@@ -251,9 +251,9 @@ fn a_member_that_is_back_is_not_accused_for_its_former_self() {
 
 #[test]
 fn a_member_that_restarts_at_its_old_port_or_moves_is_not_told_of_itself() {
-    let mut cluster = trio(4, &Config::lan());
+    let mut cluster = trio(4, &Config::memberlist());
     cluster.crash(1);
-    cluster.start_as(1, 1, Config::lan());
+    cluster.start_as(1, 1, Config::memberlist());
     cluster.act(1, |node, now| node.join(now, &[addr(0), addr(2)]));
     cluster.run_for(60 * SECOND);
     assert_eq!(losers(&mut cluster), []);
@@ -265,9 +265,9 @@ fn a_member_that_restarts_at_its_old_port_or_moves_is_not_told_of_itself() {
 /// Where the machine of its former self is gone, too, nobody even refuses the call.
 #[test]
 fn a_join_waits_two_seconds_at_most_for_whoever_may_have_the_name() {
-    let mut cluster = trio(4, &Config::lan());
+    let mut cluster = trio(4, &Config::memberlist());
     cluster.hear(0, 1, &alive_message(3, addr(50), 1));
-    cluster.start_as(3, 3, Config::lan());
+    cluster.start_as(3, 3, Config::memberlist());
     cluster.act(3, |node, now| node.join(now, &[addr(0)]));
     let is_reached = |fact: &EventKind| matches!(fact, EventKind::SeedReached { .. });
     cluster.run_for(2 * SECOND);
@@ -281,13 +281,13 @@ fn a_join_waits_two_seconds_at_most_for_whoever_may_have_the_name() {
 /// Somebody who lost the name stays, lives under it by its own account, and answers first.
 #[test]
 fn a_loser_does_not_win_by_being_asked_first() {
-    let mut cluster = trio(4, &Config::lan());
-    cluster.start_as(3, 1, Config::lan());
+    let mut cluster = trio(4, &Config::memberlist());
+    cluster.start_as(3, 1, Config::memberlist());
     cluster.act(3, |node, now| node.join(now, &[addr(0)]));
     cluster.run_for(5 * SECOND);
     assert_eq!(losers(&mut cluster), [(3, addr(1))]);
     cluster.crash(1);
-    cluster.start_as(1, 1, Config::lan());
+    cluster.start_as(1, 1, Config::memberlist());
     cluster.act(1, |node, now| node.join(now, &[addr(3)]));
     cluster.run_for(60 * SECOND);
     assert_eq!(losers(&mut cluster), []);
@@ -305,7 +305,8 @@ fn a_suspicion_counts_for_the_time_in_which_a_dead_name_is_not_free_on_its_host(
         (addr(9), 3_000, 5_000),
     ] {
         // The timeout of a suspicion is this many probe intervals.
-        let config = Config { suspicion_mult: suspected_for / 1_000, ..still(Config::lan()) };
+        let config =
+            Config { suspicion_mult: suspected_for / 1_000, ..still(Config::memberlist()) };
         let mut cluster = Cluster::new(3, &Config { suspicion_max_mult: 1, ..config });
         cluster.join_pairwise();
         cluster.hear(0, 2, &accusation(Accuse::Suspect, 1, 2, 1));
@@ -321,12 +322,12 @@ fn a_suspicion_counts_for_the_time_in_which_a_dead_name_is_not_free_on_its_host(
 /// Its old port went to somebody else, who believes that its former self is there.
 #[test]
 fn whoever_is_at_a_members_old_port_is_not_taken_for_its_namesake() {
-    let mut cluster = trio(4, &Config::lan());
+    let mut cluster = trio(4, &Config::memberlist());
     cluster.crash(1);
-    cluster.start_as(1, 9, Config::lan());
+    cluster.start_as(1, 9, Config::memberlist());
     cluster.act(1, |node, now| node.join(now, &[addr(0)]));
     cluster.run_for(100 * MILLI);
-    cluster.start_as(3, 1, Config::lan());
+    cluster.start_as(3, 1, Config::memberlist());
     cluster.act(3, |node, now| node.join(now, &[addr(1), addr(0)]));
     cluster.run_for(120 * SECOND);
     assert_eq!(losers(&mut cluster), []);
@@ -335,10 +336,10 @@ fn whoever_is_at_a_members_old_port_is_not_taken_for_its_namesake() {
 
 #[test]
 fn a_member_that_slept_until_its_name_was_anothers_is_told_so() {
-    let mut cluster = trio(4, &Config::lan());
+    let mut cluster = trio(4, &Config::memberlist());
     cluster.stand_still(1, 60 * SECOND);
     cluster.run_for(40 * SECOND);
-    cluster.start_as(3, 1, Config::lan());
+    cluster.start_as(3, 1, Config::memberlist());
     cluster.act(3, |node, now| node.join(now, &[addr(0)]));
     cluster.run_for(120 * SECOND);
     assert_eq!(losers(&mut cluster), [(1, addr(3))]);
@@ -346,8 +347,8 @@ fn a_member_that_slept_until_its_name_was_anothers_is_told_so() {
 
 #[test]
 fn whoever_stays_gets_the_name_when_its_owner_is_gone() {
-    let mut cluster = trio(4, &Config::lan());
-    cluster.start_as(3, 1, Config::lan());
+    let mut cluster = trio(4, &Config::memberlist());
+    cluster.start_as(3, 1, Config::memberlist());
     cluster.act(3, |node, now| node.join(now, &[addr(0)]));
     cluster.run_for(5 * SECOND);
     assert_eq!(losers(&mut cluster), [(3, addr(1))]);
@@ -369,14 +370,14 @@ fn whoever_stays_gets_the_name_when_its_owner_is_gone() {
 /// A loser that stays says nothing more under the name, neither to its owner nor to newcomers.
 #[test]
 fn who_has_lost_a_name_does_not_take_it_from_an_owner_that_restarts() {
-    let mut cluster = Cluster::new(1, &Config::lan());
+    let mut cluster = Cluster::new(1, &Config::memberlist());
     cluster.grow(2);
-    cluster.start_as(1, 0, Config::lan());
+    cluster.start_as(1, 0, Config::memberlist());
     cluster.act(1, |node, now| node.join(now, &[addr(0)]));
     cluster.run_for(5 * SECOND);
     assert_eq!(losers(&mut cluster), [(1, addr(0))]);
     cluster.crash(0);
-    cluster.start_as(0, 0, Config::lan());
+    cluster.start_as(0, 0, Config::memberlist());
     cluster.act(0, |node, now| node.join(now, &[addr(1)]));
     cluster.run_for(120 * SECOND);
     assert_eq!(losers(&mut cluster), []);
@@ -385,9 +386,9 @@ fn who_has_lost_a_name_does_not_take_it_from_an_owner_that_restarts() {
 #[test]
 fn of_two_that_start_at_once_one_is_told_even_if_the_call_of_the_other_is_lost() {
     for deaf in [0, 1] {
-        let mut cluster = Cluster::new(1, &Config::lan());
+        let mut cluster = Cluster::new(1, &Config::memberlist());
         cluster.grow(2);
-        cluster.start_as(1, 0, Config::lan());
+        cluster.start_as(1, 0, Config::memberlist());
         cluster.cut_streams(1 - deaf, deaf);
         for index in [0, 1] {
             cluster.act(index, |node, now| node.join(now, &[addr(1 - index)]));
@@ -401,11 +402,11 @@ fn of_two_that_start_at_once_one_is_told_even_if_the_call_of_the_other_is_lost()
 
 #[test]
 fn a_newcomer_that_joins_through_a_loser_knows_the_owner_and_no_leave_message_of_it() {
-    let mut cluster = trio(5, &Config::lan());
-    cluster.start_as(3, 1, Config::lan());
+    let mut cluster = trio(5, &Config::memberlist());
+    cluster.start_as(3, 1, Config::memberlist());
     cluster.act(3, |node, now| node.join(now, &[addr(0)]));
     cluster.run_for(5 * SECOND);
-    cluster.start_as(4, 4, Config::lan());
+    cluster.start_as(4, 4, Config::memberlist());
     cluster.act(4, |node, now| node.join(now, &[addr(3)]));
     cluster.run_for(SECOND);
     cluster.act(3, Node::leave);
@@ -422,8 +423,8 @@ fn a_newcomer_that_joins_through_a_loser_knows_the_owner_and_no_leave_message_of
 /// more conflict to them.
 #[test]
 fn who_cannot_call_the_owner_claims_the_name_for_a_while_and_is_told_when_it_can() {
-    let mut cluster = trio(4, &Config::lan());
-    cluster.start_as(3, 1, Config::lan());
+    let mut cluster = trio(4, &Config::memberlist());
+    cluster.start_as(3, 1, Config::memberlist());
     cluster.cut_streams(3, 1);
     cluster.act(3, |node, now| node.join(now, &[addr(0)]));
     cluster.run_for(60 * SECOND);
@@ -443,10 +444,10 @@ fn who_cannot_call_the_owner_claims_the_name_for_a_while_and_is_told_when_it_can
 /// Its machine has two addresses. The others know the one, and it now says the other.
 #[test]
 fn a_member_that_is_still_reached_where_others_know_it_announces_its_leave() {
-    let mut cluster = trio(3, &Config::lan());
+    let mut cluster = trio(3, &Config::memberlist());
     cluster.crash(1);
     cluster.homes.insert(1, addr(9));
-    cluster.start_as(1, 1, Config::lan());
+    cluster.start_as(1, 1, Config::memberlist());
     cluster.homes.clear();
     cluster.act(1, |node, now| node.join(now, &[addr(0)]));
     cluster.run_for(5 * SECOND);
@@ -461,12 +462,12 @@ fn a_member_that_is_still_reached_where_others_know_it_announces_its_leave() {
 
 #[test]
 fn a_seed_that_knows_nobody_does_not_keep_a_newcomer_from_being_told() {
-    let mut cluster = Cluster::joined(4, &Config::lan());
+    let mut cluster = Cluster::joined(4, &Config::memberlist());
     cluster.grow(5);
     cluster.run_for(5 * SECOND);
     cluster.crash(0);
-    cluster.start_as(0, 0, Config::lan());
-    cluster.start_as(4, 1, Config::lan());
+    cluster.start_as(0, 0, Config::memberlist());
+    cluster.start_as(4, 1, Config::memberlist());
     cluster.act(4, |node, now| node.join(now, &[addr(0), addr(2)]));
     cluster.run_for(SECOND);
     assert_eq!(losers(&mut cluster), [(4, addr(1))]);
@@ -474,9 +475,9 @@ fn a_seed_that_knows_nobody_does_not_keep_a_newcomer_from_being_told() {
 
 #[test]
 fn who_calls_itself_at_another_address_of_its_own_is_told_all_the_same() {
-    let mut cluster = trio(4, &Config::lan());
+    let mut cluster = trio(4, &Config::memberlist());
     cluster.homes.insert(3, addr(9));
-    cluster.start_as(3, 1, Config::lan());
+    cluster.start_as(3, 1, Config::memberlist());
     cluster.homes.clear();
     cluster.act(3, |node, now| node.join(now, &[addr(3)]));
     cluster.run_for(10 * MILLI);
@@ -489,9 +490,9 @@ fn who_calls_itself_at_another_address_of_its_own_is_told_all_the_same() {
 /// does. Node 4 knows it by that name, all others know node 1.
 #[test]
 fn one_who_knows_a_loser_by_the_name_does_not_outvote_the_others() {
-    let mut cluster = trio(5, &Config::lan());
-    cluster.start_as(3, 1, Config::lan());
-    cluster.start_as(4, 4, Config::lan());
+    let mut cluster = trio(5, &Config::memberlist());
+    cluster.start_as(3, 1, Config::memberlist());
+    cluster.start_as(4, 4, Config::memberlist());
     cluster.act(4, |node, now| node.join(now, &[addr(3)]));
     cluster.run_for(5 * SECOND);
     cluster.act(4, |node, now| node.join(now, &[addr(0)]));
@@ -499,7 +500,7 @@ fn one_who_knows_a_loser_by_the_name_does_not_outvote_the_others() {
     assert_eq!(home_of(&cluster, 4, 1), Some(addr(3)));
     assert_eq!(home_of(&cluster, 0, 1), Some(addr(1)));
     cluster.crash(1);
-    cluster.start_as(1, 1, Config::lan());
+    cluster.start_as(1, 1, Config::memberlist());
     cluster.act(1, |node, now| node.join(now, &[addr(3)]));
     cluster.run_for(60 * SECOND);
     assert_eq!(losers(&mut cluster), []);
@@ -507,7 +508,7 @@ fn one_who_knows_a_loser_by_the_name_does_not_outvote_the_others() {
 
 #[test]
 fn a_member_that_has_just_moved_announces_its_leave() {
-    let mut cluster = trio(3, &Config::lan());
+    let mut cluster = trio(3, &Config::memberlist());
     cluster.homes.insert(1, addr(9));
     cluster.act(1, |node, now| node.set_addr(now, addr(9)));
     cluster.act(1, |node, now| node.join(now, &[addr(0)]));
@@ -521,9 +522,9 @@ fn a_member_that_has_just_moved_announces_its_leave() {
 #[test]
 fn a_member_that_has_begun_anew_elsewhere_announces_its_leave() {
     for later in [50, 1_000, 2_000] {
-        let mut cluster = trio(4, &Config::lan());
+        let mut cluster = trio(4, &Config::memberlist());
         cluster.crash(1);
-        cluster.start_as(3, 1, Config::lan());
+        cluster.start_as(3, 1, Config::memberlist());
         cluster.act(3, |node, now| node.join(now, &[addr(0)]));
         cluster.run_for(later * MILLI);
         cluster.act(3, Node::leave);
@@ -534,9 +535,9 @@ fn a_member_that_has_begun_anew_elsewhere_announces_its_leave() {
 
 #[test]
 fn whoever_waits_for_a_join_hears_of_it_before_the_node_has_left() {
-    let mut cluster = trio(4, &Config::lan());
+    let mut cluster = trio(4, &Config::memberlist());
     cluster.hear(0, 1, &alive_message(3, addr(50), 1));
-    cluster.start_as(3, 3, Config::lan());
+    cluster.start_as(3, 3, Config::memberlist());
     cluster.act(3, |node, now| node.join(now, &[addr(0)]));
     cluster.run_for(100 * MILLI);
     cluster.facts(3);

@@ -33,7 +33,7 @@ fn without_datagrams(config: &Config) -> Cluster {
 
 #[test]
 fn a_member_that_only_streams_reach_stays_alive_and_is_told_of() {
-    let mut cluster = without_datagrams(&Config::lan());
+    let mut cluster = without_datagrams(&Config::memberlist());
     cluster.run_for(60 * SECOND);
     for index in 0..2 {
         let stats = cluster.node(index).stats();
@@ -64,7 +64,7 @@ fn reaches(facts: &[EventKind]) -> Vec<Reach> {
 
 #[test]
 fn a_member_that_no_stream_reaches_is_told_of_after_two_and_cleared_by_one() {
-    let config = Config { push_pull_interval: Some(2 * SECOND), ..Config::lan() };
+    let config = Config { push_pull_interval: Some(2 * SECOND), ..Config::memberlist() };
     let mut cluster = Cluster::joined(2, &config);
     cluster.run_for(SECOND);
     cluster.facts(0);
@@ -84,7 +84,7 @@ fn a_member_that_no_stream_reaches_is_told_of_after_two_and_cleared_by_one() {
 
 #[test]
 fn one_call_that_is_not_taken_is_forgiven() {
-    let config = Config { push_pull_interval: None, ..Config::lan() };
+    let config = Config { push_pull_interval: None, ..Config::memberlist() };
     let mut cluster = Cluster::joined(2, &config);
     cluster.cut_streams(0, 1);
     cluster.facts(0);
@@ -102,7 +102,7 @@ fn one_call_that_is_not_taken_is_forgiven() {
 
 #[test]
 fn without_stream_pings_such_a_member_is_condemned() {
-    let config = Config { stream_pings: false, push_pull_interval: None, ..Config::lan() };
+    let config = Config { stream_pings: false, push_pull_interval: None, ..Config::memberlist() };
     let mut cluster = without_datagrams(&config);
     assert!(
         cluster
@@ -113,7 +113,7 @@ fn without_stream_pings_such_a_member_is_condemned() {
 
 #[test]
 fn an_old_peer_is_not_probed_over_streams() {
-    let config = Config { push_pull_interval: None, ..Config::lan() };
+    let config = Config { push_pull_interval: None, ..Config::memberlist() };
     let mut cluster = Cluster::new(1, &config);
     let old = crate::util::alive_with_versions(1, addr(1), 1, [1, 2, 2, 0, 0, 0]);
     cluster.act(0, |node, now| node.handle_packet(now, addr(1), &old)).unwrap();
@@ -124,7 +124,7 @@ fn an_old_peer_is_not_probed_over_streams() {
 
 #[test]
 fn a_stream_ping_ends_with_its_probe() {
-    let config = Config { push_pull_interval: None, heal_interval: None, ..Config::lan() };
+    let config = Config { push_pull_interval: None, heal_interval: None, ..Config::memberlist() };
     let mut cluster = Cluster::joined(2, &config);
     cluster.cut(0, 1);
     cluster.cut(1, 0);
@@ -140,7 +140,7 @@ fn a_stream_ping_ends_with_its_probe() {
 
 #[test]
 fn an_answer_with_another_number_is_no_contact() {
-    let config = Config { push_pull_interval: None, ..Config::lan() };
+    let config = Config { push_pull_interval: None, ..Config::memberlist() };
     let mut cluster = without_datagrams(&config);
     cluster.garble_streams = true;
     assert!(
@@ -154,7 +154,7 @@ fn an_answer_with_another_number_is_no_contact() {
 
 #[test]
 fn a_round_trip_is_measured_smoothed_and_forgotten_with_the_address_or_the_boot() {
-    let mut cluster = Cluster::joined(2, &Config::lan());
+    let mut cluster = Cluster::joined(2, &Config::memberlist());
     assert!(cluster.run_until(5 * SECOND, |cluster| member(cluster, 0, 1).rtt.is_some()));
     assert_eq!(member(&cluster, 0, 1).rtt, Some(2 * MILLI));
     assert_eq!(cluster.node(0).local().rtt, None, "nobody probes himself");
@@ -163,7 +163,7 @@ fn a_round_trip_is_measured_smoothed_and_forgotten_with_the_address_or_the_boot(
     assert!(cluster.run_until(5 * SECOND, changed));
     assert_eq!(member(&cluster, 0, 1).rtt, Some(12 * MILLI), "7/8 of 2 and 1/8 of 82");
     cluster.crash(1);
-    cluster.start(1, Config::lan());
+    cluster.start(1, Config::memberlist());
     cluster.act(1, |node, now| node.join(now, &[addr(0)]));
     assert!(cluster.run_until(5 * SECOND, |cluster| member(cluster, 0, 1).rtt.is_none()));
     assert!(
@@ -173,7 +173,7 @@ fn a_round_trip_is_measured_smoothed_and_forgotten_with_the_address_or_the_boot(
 
 #[test]
 fn an_ack_that_comes_late_measures_nothing() {
-    let mut cluster = Cluster::joined(2, &Config::lan());
+    let mut cluster = Cluster::joined(2, &Config::memberlist());
     cluster.latency = 300 * MILLI;
     let rtt = member(&cluster, 0, 1).rtt;
     cluster.run_for(20 * SECOND);
@@ -192,7 +192,7 @@ fn probed(facts: Vec<EventKind>) -> Option<(Duration, Bytes)> {
 
 #[test]
 fn an_acks_payload_reaches_the_application_that_asked_for_it() {
-    let config = Config { probe_events: true, ..Config::lan() };
+    let config = Config { probe_events: true, ..Config::memberlist() };
     let mut cluster = Cluster::joined(2, &config);
     cluster.facts(0);
     cluster.run_for(2 * SECOND);
@@ -207,14 +207,14 @@ fn an_acks_payload_reaches_the_application_that_asked_for_it() {
 
 #[test]
 fn probes_are_not_told_unless_asked_for() {
-    let mut cluster = Cluster::joined(2, &Config::lan());
+    let mut cluster = Cluster::joined(2, &Config::memberlist());
     cluster.run_for(5 * SECOND);
     assert_eq!(probed(cluster.facts(0)), None);
 }
 
 #[test]
 fn a_stranger_gets_no_payload_with_its_ack() {
-    let mut cluster = Cluster::new(1, &Config::lan());
+    let mut cluster = Cluster::new(1, &Config::memberlist());
     cluster.act(0, |node, _| node.set_ack_payload(Bytes::from_static(b"secret"))).unwrap();
     let ping = Ping { seq: SeqNo(42), node: Blob::Borrowed(b"node-0"), source: Source::default() };
     let ping = encoded(&Message::Ping(ping));

@@ -15,7 +15,7 @@ const STATES: [MemberState; 4] =
 
 /// Node 0, which does nothing by itself, knows nodes 1 and 2 in their first incarnation.
 fn world() -> Cluster {
-    let mut world = Cluster::new(1, &still(Config::lan()));
+    let mut world = Cluster::new(1, &still(Config::memberlist()));
     for index in 1..=2 {
         world.hear(0, index, &alive_message(index, addr(index), 1));
     }
@@ -104,11 +104,15 @@ fn a_forged_incarnation_does_not_raise_the_record_of_a_member_that_is_gone() {
 
 #[test]
 fn a_statement_from_before_a_move_does_not_revive_a_member() {
-    let probing = Config { probe_interval: Config::lan().probe_interval, ..still(Config::lan()) };
+    let probing = Config {
+        probe_interval: Config::memberlist().probe_interval,
+        ..still(Config::memberlist())
+    };
     for gone in [MemberState::Dead, MemberState::Left] {
         // The name is taken, then free, then the member is buried.
         for seconds in [1, 3, 6, 15, 29, 40] {
-            let config = |index| if index == 0 { probing.clone() } else { still(Config::lan()) };
+            let config =
+                |index| if index == 0 { probing.clone() } else { still(Config::memberlist()) };
             let mut world = Cluster::with(3, config);
             world.crash(1);
             world.act(2, |node, now| node.join(now, &[addr(0)]));
@@ -130,7 +134,7 @@ fn a_statement_from_before_a_move_does_not_revive_a_member() {
 fn a_new_owner_of_a_free_name_gets_it_though_it_starts_with_a_lower_incarnation() {
     for gone in [MemberState::Dead, MemberState::Left] {
         for seconds in [10, 60] {
-            let mut world = Cluster::joined(3, &Config::lan());
+            let mut world = Cluster::joined(3, &Config::memberlist());
             world.grow(4);
             world.crash(1);
             hear(&mut world, (gone, 500));
@@ -138,7 +142,7 @@ fn a_new_owner_of_a_free_name_gets_it_though_it_starts_with_a_lower_incarnation(
                 world.await_death(0, 1);
             }
             world.run_for(Duration::from_secs(seconds));
-            world.start_as(3, 1, Config::lan());
+            world.start_as(3, 1, Config::memberlist());
             assert!(world.node(3).local().incarnation.0 < 500);
             world.act(3, |node, now| node.join(now, &[addr(0)]));
             let all_meet =

@@ -96,11 +96,11 @@ fn links_that_the_new_parameters_do_not_want_are_dropped() {
         assert_eq!((0..8).all(has_only_listed), !floor);
         copies_of_a_broadcast(&mut cluster);
     }
-    reconfigure(&mut cluster, 0, Config { rumor_mode: Mode::Classic, ..Config::lan() });
+    reconfigure(&mut cluster, 0, Config { rumor_mode: Mode::Classic, ..Config::memberlist() });
     assert!(links(&cluster, 0).is_empty());
 }
 
 #[test]
 fn the_preset_quick_differs_from_lan_in_its_mode_alone() {
-    assert_eq!(Config::quick(), Config { rumor_mode: Mode::Matching, ..Config::lan() });
+    assert_eq!(Config::quick(), Config { rumor_mode: Mode::Matching, ..Config::memberlist() });
 }

@@ -11,7 +11,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
 fn a_crashed_member_is_suspected_and_then_dead_everywhere() {
-    let mut cluster = Cluster::joined(5, &Config::lan());
+    let mut cluster = Cluster::joined(5, &Config::memberlist());
     cluster.crash(4);
     assert!(cluster.run_until(60 * SECOND, |cluster| {
         (0..4).all(|index| cluster.state(index, 4) == Some(MemberState::Dead))
@@ -36,7 +36,7 @@ fn a_failed_probe_does_not_take_the_next_ones_tick() {
         suspicion_mult: 64,
         suspicion_max_mult: 64,
         push_pull_interval: None,
-        ..Config::lan()
+        ..Config::memberlist()
     };
     let mut cluster = Cluster::joined(6, &config);
     cluster.run_for(5 * SECOND);
@@ -50,7 +50,7 @@ fn a_failed_probe_does_not_take_the_next_ones_tick() {
 
 #[test]
 fn suspicions_that_are_refuted_at_once_leave_nothing_behind() {
-    let mut cluster = Cluster::new(3, &still(Config::lan()));
+    let mut cluster = Cluster::new(3, &still(Config::memberlist()));
     cluster.join_pairwise();
     for incarnation in (2..2_000).step_by(2) {
         let suspect = accusation(Accuse::Suspect, 1, 2, incarnation);
@@ -68,7 +68,7 @@ fn suspicions_that_are_refuted_at_once_leave_nothing_behind() {
 
 #[test]
 fn a_failure_names_who_reported_it_and_who_accused() {
-    let mut cluster = Cluster::joined(2, &Config::lan());
+    let mut cluster = Cluster::joined(2, &Config::memberlist());
     cluster.crash(1);
     assert!(
         cluster
@@ -86,7 +86,7 @@ fn a_failure_names_who_reported_it_and_who_accused() {
 
 #[test]
 fn a_member_that_one_cannot_reach_but_others_can_stays_alive() {
-    let mut cluster = Cluster::joined(5, &Config::lan());
+    let mut cluster = Cluster::joined(5, &Config::memberlist());
     cluster.cut(0, 1);
     cluster.cut(1, 0);
     cluster.run_for(120 * SECOND);
@@ -99,7 +99,7 @@ fn a_member_that_one_cannot_reach_but_others_can_stays_alive() {
 
 #[test]
 fn nobody_is_suspected_without_faults() {
-    let mut cluster = Cluster::joined(10, &Config::lan());
+    let mut cluster = Cluster::joined(10, &Config::memberlist());
     cluster.run_for(600 * SECOND);
     for index in 0..10 {
         let stats = cluster.node(index).stats();
@@ -110,7 +110,7 @@ fn nobody_is_suspected_without_faults() {
 
 #[test]
 fn a_lossy_network_condemns_nobody() {
-    let mut cluster = Cluster::joined(10, &Config::lan());
+    let mut cluster = Cluster::joined(10, &Config::memberlist());
     cluster.lose_one_in = 10;
     cluster.run_for(300 * SECOND);
     for index in 0..10 {
@@ -121,7 +121,7 @@ fn a_lossy_network_condemns_nobody() {
 
 #[test]
 fn a_suspect_that_hears_of_it_refutes_with_a_higher_incarnation() {
-    let mut cluster = Cluster::joined(3, &Config::lan());
+    let mut cluster = Cluster::joined(3, &Config::memberlist());
     cluster.facts(1);
     let suspect = accusation(Accuse::Suspect, 1, 2, 7);
     cluster.act(1, |node, now| node.handle_packet(now, addr(2), &suspect)).unwrap();
@@ -142,7 +142,7 @@ fn a_suspect_that_hears_of_it_refutes_with_a_higher_incarnation() {
 
 #[test]
 fn a_refutation_in_time_recovers_a_suspect() {
-    let mut cluster = Cluster::new(3, &still(Config::lan()));
+    let mut cluster = Cluster::new(3, &still(Config::memberlist()));
     cluster.join_pairwise();
     let suspect = accusation(Accuse::Suspect, 1, 2, 1);
     cluster.act(0, |node, now| node.handle_packet(now, addr(2), &suspect)).unwrap();
@@ -167,13 +167,16 @@ fn confirmations_of_known_members_shorten_a_suspicion_and_strangers_do_not() {
         probe_timeout: Duration::from_millis(50),
         suspicion_mult: 5,
         suspicion_max_mult: 2,
-        ..Config::lan()
+        ..Config::memberlist()
     };
     let quiet = Config { gossip_interval: None, push_pull_interval: None, ..config };
     for (confirmers, expected) in [(&[][..], 1_000), (&[3], 750), (&[3, 4], 603), (&[3, 4, 5], 500)]
     {
         let mut cluster =
-            Cluster::with(6, |index| if index == 0 { quiet.clone() } else { still(Config::lan()) });
+            Cluster::with(
+                6,
+                |index| if index == 0 { quiet.clone() } else { still(Config::memberlist()) },
+            );
         cluster.join_pairwise();
         // Node 0 must not find out by itself that all is well.
         cluster.isolate(0);
@@ -202,7 +205,7 @@ fn confirmations_of_known_members_shorten_a_suspicion_and_strangers_do_not() {
 
 #[test]
 fn a_ping_is_acked_with_its_number_and_one_for_somebody_else_is_not() {
-    let mut cluster = Cluster::new(1, &still(Config::lan()));
+    let mut cluster = Cluster::new(1, &still(Config::memberlist()));
     let ping = |node: &'static [u8]| {
         let ping = Ping { seq: SeqNo(42), node: Blob::Borrowed(node), source: Source::default() };
         encoded(&Message::Ping(ping))
@@ -219,7 +222,7 @@ fn a_ping_is_acked_with_its_number_and_one_for_somebody_else_is_not() {
 
 #[test]
 fn an_answer_goes_to_the_named_source_only_if_that_is_the_sender_or_a_member() {
-    let mut cluster = Cluster::joined(2, &still(Config::lan()));
+    let mut cluster = Cluster::joined(2, &still(Config::memberlist()));
     cluster.sent.clear();
     let mut ask = |source: std::net::SocketAddr| {
         let ip = rumormill::wire::message::NodeAddr::from(source);
@@ -238,7 +241,7 @@ fn an_answer_goes_to_the_named_source_only_if_that_is_the_sender_or_a_member() {
 
 #[test]
 fn only_members_are_probed_for_others() {
-    let mut cluster = Cluster::joined(2, &still(Config::lan()));
+    let mut cluster = Cluster::joined(2, &still(Config::memberlist()));
     cluster.sent.clear();
     let request = |index: usize, target: [u8; 4]| {
         let node = name(index);
@@ -268,7 +271,7 @@ fn only_members_are_probed_for_others() {
 
 #[test]
 fn a_relay_that_is_itself_the_target_answers() {
-    let mut cluster = Cluster::joined(2, &still(Config::lan()));
+    let mut cluster = Cluster::joined(2, &still(Config::memberlist()));
     cluster.sent.clear();
     cluster.hear(0, 1, &indirect_ping(0, 9, true));
     cluster.run_for(SECOND);
@@ -279,7 +282,7 @@ fn a_relay_that_is_itself_the_target_answers() {
 
 #[test]
 fn a_relay_says_in_time_that_the_target_did_not_answer() {
-    let mut cluster = Cluster::joined(2, &still(Config::lan()));
+    let mut cluster = Cluster::joined(2, &still(Config::memberlist()));
     cluster.crash(1);
     cluster.sent.clear();
     let (request, start) = (indirect_ping(1, 9, true), cluster.now);
@@ -292,7 +295,7 @@ fn a_relay_says_in_time_that_the_target_did_not_answer() {
 
 #[test]
 fn the_probe_of_a_suspect_brings_the_accusation_with_it() {
-    let config = Config { gossip_interval: None, ..Config::lan() };
+    let config = Config { gossip_interval: None, ..Config::memberlist() };
     let mut cluster = Cluster::joined(2, &config);
     let suspect = accusation(Accuse::Suspect, 1, 0, 1);
     cluster.act(0, |node, now| node.handle_packet(now, addr(0), &suspect)).unwrap();
@@ -308,7 +311,7 @@ fn the_probe_of_a_suspect_brings_the_accusation_with_it() {
 
 #[test]
 fn an_unmatched_ack_changes_nothing() {
-    let mut cluster = Cluster::joined(2, &still(Config::lan()));
+    let mut cluster = Cluster::joined(2, &still(Config::memberlist()));
     let ack = encoded(&Message::Ack(Ack { seq: SeqNo(1), payload: Blob::Nil }));
     cluster.act(0, |node, now| node.handle_packet(now, addr(1), &ack)).unwrap();
     assert_eq!(cluster.node(0).stats().acks_unmatched, 1);
@@ -316,14 +319,14 @@ fn an_unmatched_ack_changes_nothing() {
 
 #[test]
 fn the_dead_are_forgotten_after_a_while_and_may_come_back() {
-    let config = Config { remember_dead: 60 * SECOND, ..Config::lan() };
+    let config = Config { remember_dead: 60 * SECOND, ..Config::memberlist() };
     let mut cluster = Cluster::joined(3, &config);
     cluster.crash(2);
     assert!(cluster.run_until(300 * SECOND, |cluster| {
         (0..2).all(|index| cluster.state(index, 2).is_none())
     }));
     assert!(cluster.facts(0).iter().any(|fact| matches!(fact, EventKind::Reaped { .. })));
-    cluster.start(2, Config::lan());
+    cluster.start(2, Config::memberlist());
     cluster.act(2, |node, now| node.join(now, &[addr(0)]));
     assert!(cluster.run_until(30 * SECOND, |cluster| {
         (0..3).all(|index| cluster.node(index).live_members() == 3)
@@ -332,11 +335,11 @@ fn the_dead_are_forgotten_after_a_while_and_may_come_back() {
 
 #[test]
 fn a_member_that_restarts_before_it_is_missed_is_reported_as_restarted() {
-    let mut cluster = Cluster::joined(3, &Config::lan());
+    let mut cluster = Cluster::joined(3, &Config::memberlist());
     cluster.run_for(10 * SECOND);
     cluster.facts(0);
     cluster.crash(2);
-    cluster.start(2, Config::lan());
+    cluster.start(2, Config::memberlist());
     cluster.act(2, |node, now| node.join(now, &[addr(0)]));
     cluster.run_for(10 * SECOND);
     let told = cluster.facts(0);

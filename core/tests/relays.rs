@@ -255,7 +255,7 @@ fn a_broadcast_that_is_under_way_survives_a_change_of_parameters() {
         );
         for index in 0..SIZE {
             let params = cluster.node(index).params().clone();
-            let other = Config { rumor_mode: mode, ..Config::lan() }.try_into().unwrap();
+            let other = Config { rumor_mode: mode, ..Config::memberlist() }.try_into().unwrap();
             cluster.act(index, |node, now| node.set_params(now, other));
             cluster.act(index, |node, now| node.set_params(now, params));
         }

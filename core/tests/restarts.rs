@@ -29,10 +29,10 @@ impl Route {
     fn config(self, index: usize) -> Config {
         let neighbors = vec![addr((index + 1) % SIZE), addr((index + LAST) % SIZE)];
         match self {
-            Self::Gossip => Config::lan(),
+            Self::Gossip => Config::memberlist(),
             Self::Flood => Config { neighbors, prune: false, ..Config::quick() },
             Self::Trees => Config { neighbors, ..Config::quick() },
-            Self::Mixed if index >= LAST - 1 => Config::lan(),
+            Self::Mixed if index >= LAST - 1 => Config::memberlist(),
             Self::Relays | Self::Mixed => Config::quick(),
         }
     }
@@ -105,7 +105,7 @@ fn a_restarted_member_does_not_receive_its_own_large_broadcast() {
 
 #[test]
 fn a_bare_broadcast_names_no_origin_and_can_come_back_unmarked() {
-    let config = Config { rumor_mode: Mode::ThesisClassic, ..Config::lan() };
+    let config = Config { rumor_mode: Mode::ThesisClassic, ..Config::memberlist() };
     let mut cluster = Cluster::joined(SIZE, &config);
     cluster.act(LAST, |node, now| node.broadcast(now, Channel::BARE, b"bare")).unwrap();
     cluster.run_for(SECOND);

@@ -28,7 +28,7 @@ fn settled(size: usize, config: impl Fn(usize) -> Config) -> Cluster {
 
 /// Without trees and repair: `matching` floods, and repeats by the tick.
 fn with_mode(mode: Mode) -> Config {
-    Config { rumor_mode: mode, prune: false, repair: None, floor: false, ..Config::lan() }
+    Config { rumor_mode: mode, prune: false, repair: None, floor: false, ..Config::memberlist() }
 }
 
 /// For a cluster in which plain members tell all what they say bare.
@@ -137,7 +137,7 @@ fn copies_with(mode: Mode, classic_immediate: bool) -> (u32, u32) {
 
 #[test]
 fn classic_forwards_at_once_only_on_request_and_at_the_same_cost() {
-    assert!(Config::lan().immediate, "this field has no effect in mode classic");
+    assert!(Config::memberlist().immediate, "this field has no effect in mode classic");
     assert_eq!(copies_with(Mode::Classic, false), (0, 16 * 8));
     let (at_once, all) = copies_with(Mode::Classic, true);
     assert!(at_once >= 12 * 3 && at_once % 3 == 0, "each receiver sends 3 copies, not {at_once}");
@@ -336,7 +336,8 @@ fn a_bare_rumour_of_a_plain_peer_enters_once() {
 #[test]
 fn a_bare_rumour_is_an_echo_for_two_minutes_and_new_again_after_four() {
     for has_other_traffic in [false, true] {
-        let mut cluster = settled(3, |_| Config { spread_bare: Some(true), ..Config::lan() });
+        let mut cluster =
+            settled(3, |_| Config { spread_bare: Some(true), ..Config::memberlist() });
         for (pause_s, expected) in [(0, 1), (110, 0), (125, 1), (600, 1), (110, 0)] {
             cluster.run_for(pause_s * SECOND);
             if has_other_traffic {
@@ -353,7 +354,7 @@ fn a_bare_rumour_is_an_echo_for_two_minutes_and_new_again_after_four() {
 #[test]
 fn a_bare_rumour_stops_circulating_although_some_members_do_not_spread_it() {
     let mut cluster =
-        settled(6, |index| Config { spread_bare: Some(index % 2 == 0), ..Config::lan() });
+        settled(6, |index| Config { spread_bare: Some(index % 2 == 0), ..Config::memberlist() });
     cluster.hear(0, 9, b"\x08foreign");
     cluster.run_for(35 * SECOND);
     assert_eq!(told(&mut cluster, b"foreign"), [1, 0, 1, 0, 1, 0]);
@@ -365,7 +366,7 @@ fn a_bare_rumour_stops_circulating_although_some_members_do_not_spread_it() {
 #[test]
 fn a_bare_message_is_for_this_node_alone_each_time_that_it_comes() {
     for mode in [Mode::Classic, Mode::Matching] {
-        let mut cluster = settled(4, |_| Config { rumor_mode: mode, ..Config::lan() });
+        let mut cluster = settled(4, |_| Config { rumor_mode: mode, ..Config::memberlist() });
         for _ in 0..2 {
             cluster.hear(0, 9, b"\x08for one");
         }
@@ -460,10 +461,10 @@ fn the_id_that_broadcast_gives_is_the_one_that_others_see() {
 fn the_longest_reliable_message_arrives_whatever_is_put_around_it() {
     let mut keyring = Keyring::new();
     keyring.install(Key::new(&[1; 16]).unwrap()).unwrap();
-    let sealed = Config { keyring, label: b"blue".to_vec(), ..Config::lan() };
+    let sealed = Config { keyring, label: b"blue".to_vec(), ..Config::memberlist() };
     let padded = Config { protocol_version: 1, ..sealed.clone() };
     let small = Config { stream_message_max: 1 << 16, ..sealed.clone() };
-    for config in [Config::lan(), sealed, padded, small] {
+    for config in [Config::memberlist(), sealed, padded, small] {
         let mut cluster = settled(2, |_| config.clone());
         let mut send = |len| {
             let payload = vec![b'x'; len];
@@ -621,7 +622,7 @@ fn channels_reach_members_whatever_their_meta_is() {
     let full_map = [&b"\xff\x81\xa1k\xda\x01\xf9"[..], &[b'v'; 505]].concat();
     for meta in [&b"role=web"[..], &[b'x'; 512], &full_map] {
         for mode in [Mode::Classic, Mode::Matching] {
-            let config = Config { rumor_mode: mode, ..Config::lan() };
+            let config = Config { rumor_mode: mode, ..Config::memberlist() };
             let mut cluster = Cluster::new(4, &config);
             for index in 0..4 {
                 cluster.act(index, |node, now| node.set_meta(now, meta)).unwrap();
@@ -642,7 +643,7 @@ fn channels_reach_members_whatever_their_meta_is() {
 
 #[test]
 fn a_channel_that_nobody_understands_is_refused() {
-    let silent = |index| Config { advertise: index == 0, ..Config::lan() };
+    let silent = |index| Config { advertise: index == 0, ..Config::memberlist() };
     let mut cluster = settled(3, silent);
     let tell = |node: &mut Node, now| node.broadcast(now, CHANNEL, b"news");
     assert_eq!(cluster.act(0, tell), Err(BroadcastError::NotUnderstood));

@@ -94,7 +94,7 @@ fn whoever_believes_that_it_left_is_told_that_it_is_here() {
 
 #[test]
 fn a_node_of_memberlist_alone_says_nothing_in_serfs_words() {
-    let mut cluster = Cluster::joined(2, &Config::lan());
+    let mut cluster = Cluster::joined(2, &Config::memberlist());
     cluster.hear(1, 0, b"\x08\x00\x83\xa5LTime\x70\xa4Node\xa6node-1\xa5Prune\xc2");
     cluster.run_for(5 * SECOND);
     assert_eq!(last_intent(&cluster, 1, 1), None);
@@ -335,7 +335,7 @@ fn an_answer_is_passed_on_to_members_only() {
 
 #[test]
 fn members_are_found_by_their_tags() {
-    let mut cluster = Cluster::joined(3, &Config::lan());
+    let mut cluster = Cluster::joined(3, &Config::memberlist());
     cluster.act(1, |node, now| node.set_tags(now, [("role", "web"), ("port", "8080")])).unwrap();
     cluster.act(2, |node, now| node.set_tags(now, [("role", "db")])).unwrap();
     cluster.run_for(5 * SECOND);
@@ -355,7 +355,7 @@ fn members_are_found_by_their_tags() {
 
 #[test]
 fn tags_that_a_meta_cannot_hold_are_refused_and_change_nothing() {
-    let mut cluster = Cluster::joined(1, &Config::lan());
+    let mut cluster = Cluster::joined(1, &Config::memberlist());
     // The marker, the map, the key and the value with their headers.
     let text = |len: usize| "v".repeat(len - 1 - 1 - 2 - 3);
     let mut set = |len| cluster.act(0, |node, now| node.set_tags(now, [("k", text(len))]));

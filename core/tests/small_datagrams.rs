@@ -45,10 +45,10 @@ fn assert_all_fitted(cluster: &Cluster) {
 #[test]
 fn the_minimum_follows_the_label_and_the_encryption() {
     for (config, min) in [
-        (Config::lan(), 918),
-        (Config { verify_outgoing: false, ..Config::lan() }, 889),
-        (Config { label: b"blue".to_vec(), ..Config::lan() }, 924),
-        (Config { label: vec![b'x'; 255], protocol_version: 1, ..Config::lan() }, 1_191),
+        (Config::memberlist(), 918),
+        (Config { verify_outgoing: false, ..Config::memberlist() }, 889),
+        (Config { label: b"blue".to_vec(), ..Config::memberlist() }, 924),
+        (Config { label: vec![b'x'; 255], protocol_version: 1, ..Config::memberlist() }, 1_191),
     ] {
         let is_valid =
             |size| Params::try_from(Config { packet_size_max: size, ..config.clone() }).is_ok();
@@ -70,7 +70,7 @@ fn broadcasts_arrive_on_every_route() {
                 BroadcastRoute::Relays => Config::quick(),
                 BroadcastRoute::Trees => Config { neighbors, ..Config::quick() },
                 BroadcastRoute::Links => Config { neighbors, prune: false, ..Config::quick() },
-                _ => Config::lan(),
+                _ => Config::memberlist(),
             })
         };
         let min = config(0).packet_size_max;
@@ -108,7 +108,7 @@ fn reaches_all(cluster: &mut Cluster, origin: usize, sent: &[u8]) -> bool {
 #[test]
 fn the_longest_metadata_spreads_by_datagrams_between_broadcasts() {
     for protocol_version in [1, 2] {
-        let config = Config { protocol_version, push_pull_interval: None, ..Config::lan() };
+        let config = Config { protocol_version, push_pull_interval: None, ..Config::memberlist() };
         let mut cluster = joined(|_| smallest(config.clone()));
         cluster.act(0, |node, now| node.set_meta(now, &[b'm'; 512])).unwrap();
         for number in 0..30 {
@@ -127,7 +127,7 @@ fn the_longest_metadata_spreads_by_datagrams_between_broadcasts() {
 
 #[test]
 fn a_suspect_with_the_longest_name_is_probed_and_refutes() {
-    let mut cluster = joined(|_| smallest(Config { suspicion_mult: 30, ..Config::lan() }));
+    let mut cluster = joined(|_| smallest(Config { suspicion_mult: 30, ..Config::memberlist() }));
     let state = |cluster: &Cluster| cluster.node(0).member(long_name(1).as_bytes()).unwrap().state;
     cluster.isolate(1);
     cluster.run_for(20 * SECOND);
@@ -140,7 +140,7 @@ fn a_suspect_with_the_longest_name_is_probed_and_refutes() {
 
 #[test]
 fn a_member_with_the_longest_name_announces_its_new_address() {
-    let config = smallest(Config::lan());
+    let config = smallest(Config::memberlist());
     let mut cluster = joined(|_| config.clone());
     cluster.act(1, rumormill::Node::leave);
     cluster.run_for(2 * SECOND);

@@ -21,7 +21,7 @@ fn ring(change: impl Fn(&mut Config)) -> Cluster {
     let mut cluster = Cluster::with(SIZE, |index| {
         let neighbors = [(index + 1) % SIZE, (index + SIZE - 1) % SIZE].map(addr).to_vec();
         let mut config =
-            Config { rumor_mode: Mode::Matching, neighbors, floor: false, ..Config::lan() };
+            Config { rumor_mode: Mode::Matching, neighbors, floor: false, ..Config::memberlist() };
         change(&mut config);
         config
     });
@@ -112,7 +112,7 @@ fn who_speaks_from_where_another_is_reached_is_told_apart() {
 
 #[test]
 fn a_claimed_name_is_checked_where_its_owner_is_and_earns_nothing() {
-    let config = Config { rumor_mode: Mode::Matching, ..still(Config::lan()) };
+    let config = Config { rumor_mode: Mode::Matching, ..still(Config::memberlist()) };
     let mut cluster = Cluster::new(3, &config);
     cluster.join_pairwise();
     let id = cluster.act(0, |node, now| node.broadcast(now, CHANNEL, b"secret")).unwrap();

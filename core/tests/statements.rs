@@ -27,7 +27,7 @@ fn world_with(config: &Config) -> Cluster {
 }
 
 fn world() -> Cluster {
-    world_with(&still(Config::lan()))
+    world_with(&still(Config::memberlist()))
 }
 
 fn alive_at(index: usize, incarnation: u32) -> Vec<u8> {
@@ -89,7 +89,7 @@ fn told(world: &mut Cluster) -> Vec<&'static str> {
 #[test]
 fn a_new_node_knows_itself_alone() {
     let config =
-        Config { protocol_version: 3, delegate_version: [1, 4, 2], ..still(Config::lan()) };
+        Config { protocol_version: 3, delegate_version: [1, 4, 2], ..still(Config::memberlist()) };
     let mut world = Cluster::new(1, &config);
     assert_eq!((world.node(0).members().count(), world.node(0).live_members()), (1, 1));
     let me = world.node(0).local();
@@ -202,7 +202,7 @@ fn a_claim_to_ones_own_name_from_elsewhere_is_a_conflict_and_not_refuted() {
 
 #[test]
 fn another_address_is_a_conflict_until_the_dead_may_be_replaced() {
-    let config = Config { reclaim_after: Some(10 * MILLI), ..still(Config::lan()) };
+    let config = Config { reclaim_after: Some(10 * MILLI), ..still(Config::memberlist()) };
     let mut world = world_with(&config);
     let elsewhere = alive(1, |alive| {
         alive.incarnation = Incarnation(2);
@@ -270,7 +270,7 @@ fn nobody_knows_a_stranger_who_is_accused() {
 
 #[test]
 fn a_suspect_is_passed_on_and_its_death_replaces_that() {
-    let config = Config { probe_interval: None, suspicion_mult: 1, ..still(Config::lan()) };
+    let config = Config { probe_interval: None, suspicion_mult: 1, ..still(Config::memberlist()) };
     let mut world = world_with(&config);
     suspect(&mut world, 1, 1);
     assert_eq!(belief(&world, 1), Some((MemberState::Suspect, 0, 1)));
@@ -342,7 +342,7 @@ fn an_accusation_that_could_not_be_refuted_is_ignored_and_every_other_is_survive
     ] {
         for (accuse, from) in [(Accuse::Suspect, 2), (Accuse::Dead, 2), (Accuse::Dead, 1)] {
             // Node 1 hears it of itself.
-            let mut victim = Cluster::with(2, |_| still(Config::lan()));
+            let mut victim = Cluster::with(2, |_| still(Config::memberlist()));
             victim.hear(1, 2, &accusation(accuse, 1, from, incarnation));
             assert_eq!(victim.node(1).local().incarnation.0, answer.unwrap_or(1));
             // Node 0 hears it of node 1, and what that answers.
@@ -361,12 +361,12 @@ fn an_accusation_that_could_not_be_refuted_is_ignored_and_every_other_is_survive
 #[test]
 fn an_implausible_incarnation_is_believed_of_the_member_itself() {
     const SECONDS: u32 = 1_790_000_000;
-    let mut world = Cluster::joined(3, &Config::lan());
+    let mut world = Cluster::joined(3, &Config::memberlist());
     world.hear(0, 2, &alive_at(1, SECONDS));
     assert_eq!(world.node(0).member(name(1).as_bytes()).unwrap().incarnation.0, 1);
     assert_eq!(world.node(0).stats().implausible_incarnations, 1);
     world.crash(1);
-    world.start_at(1, Config::lan(), SECONDS);
+    world.start_at(1, Config::memberlist(), SECONDS);
     world.act(1, |node, now| node.join(now, &[addr(0)]));
     let at_seconds = |world: &Cluster| {
         (0..3).all(|index| {
@@ -381,7 +381,7 @@ fn an_implausible_incarnation_is_believed_of_the_member_itself() {
 /// it count from far above.
 #[test]
 fn a_living_member_is_seen_again_wherever_it_is_and_whatever_it_counts_from() {
-    let config = Config { reclaim_after: Some(5_000 * MILLI), ..still(Config::lan()) };
+    let config = Config { reclaim_after: Some(5_000 * MILLI), ..still(Config::memberlist()) };
     for gone in [kill, leave_message] {
         let mut world = world_with(&config);
         gone(&mut world, 1, 1);
@@ -398,8 +398,8 @@ fn a_living_member_is_seen_again_wherever_it_is_and_whatever_it_counts_from() {
 /// What somebody forged made it count up to where nobody believes what is said of strangers.
 #[test]
 fn a_newcomer_sees_a_member_at_any_incarnation() {
-    let mut world = Cluster::new(3, &Config::lan());
-    world.start_at(1, Config::lan(), u32::MAX - 1);
+    let mut world = Cluster::new(3, &Config::memberlist());
+    world.start_at(1, Config::memberlist(), u32::MAX - 1);
     world.act(1, |node, now| node.join(now, &[addr(0)]));
     world.run_for(1_000 * MILLI);
     world.act(2, |node, now| node.join(now, &[addr(0)]));
@@ -412,15 +412,15 @@ fn a_newcomer_sees_a_member_at_any_incarnation() {
 #[test]
 fn a_member_that_forgot_its_own_incarnation_refutes_what_others_remember() {
     const SECONDS: u32 = 1_790_000_000;
-    let mut world = Cluster::with(3, |_| Config::lan());
+    let mut world = Cluster::with(3, |_| Config::memberlist());
     for index in 0..3 {
         world.crash(index);
-        world.start_at(index, Config::lan(), SECONDS);
+        world.start_at(index, Config::memberlist(), SECONDS);
     }
     world.join_all();
     world.crash(1);
     world.run_for(2_000 * MILLI);
-    world.start_at(1, Config::lan(), 1);
+    world.start_at(1, Config::memberlist(), 1);
     world.act(1, |node, now| node.join(now, &[addr(0)]));
     let all_see = |world: &Cluster| (0..3).all(|index| world.node(index).live_members() == 3);
     assert!(world.run_until(20_000 * MILLI, |world| {
@@ -431,7 +431,10 @@ fn a_member_that_forgot_its_own_incarnation_refutes_what_others_remember() {
 /// Its own probes are what a node has left against a member that is believed whatever it says.
 #[test]
 fn a_member_at_the_highest_incarnation_is_still_found_dead() {
-    let config = Config { probe_interval: Config::lan().probe_interval, ..still(Config::lan()) };
+    let config = Config {
+        probe_interval: Config::memberlist().probe_interval,
+        ..still(Config::memberlist())
+    };
     let mut world = world_with(&config);
     world.hear(0, 1, &alive_at(1, WINDOW));
     let is_dead = |world: &Cluster| world.state(0, 1) == Some(MemberState::Dead);

@@ -12,7 +12,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const SICK: usize = 1;
 
 fn world(size: usize) -> Cluster {
-    let quiet = still(Config::lan());
+    let quiet = still(Config::memberlist());
     let probing = Config { probe_interval: Some(SECOND), ..quiet.clone() };
     let config = |index| if index == 0 { probing.clone() } else { quiet.clone() };
     let mut world = Cluster::with(size, config);
@@ -48,7 +48,7 @@ fn crash_and_restart(world: &mut Cluster, member: usize) {
         world.hear(0, accuser, &suspect);
     }
     world.await_death(0, member);
-    world.start_at(member, still(Config::lan()), incarnation(world, member) + 1);
+    world.start_at(member, still(Config::memberlist()), incarnation(world, member) + 1);
     world.act(member, |node, now| node.join(now, &[addr(0)]));
     assert!(world.run_until(SECOND, |world| world.state(0, member) == Some(MemberState::Alive)));
 }
@@ -241,7 +241,7 @@ fn a_leave_clears_the_history() {
 fn a_node_that_stops_probing_readmits_all_members() {
     let mut world = world(6);
     strike(&mut world, SICK, &[2, 3, 4, 2]);
-    let params = Params::try_from(still(Config::lan())).unwrap();
+    let params = Params::try_from(still(Config::memberlist())).unwrap();
     world.act(0, |node, now| node.set_params(now, params));
     strike(&mut world, SICK, &[2, 3, 4, 2]);
     assert_eq!(changes(&mut world), ["node-1 is lossy", "node-1 readmitted"]);
@@ -278,12 +278,12 @@ fn only_a_steady_watch_drops_an_excluded_member() {
 #[test]
 fn a_member_that_returns_does_not_get_its_earlier_tags_back() {
     for down_seconds in [0, 2, 20, 120] {
-        let mut world = Cluster::joined(4, &Config::lan());
+        let mut world = Cluster::joined(4, &Config::memberlist());
         world.act(SICK, |node, now| node.set_tags(now, [("role", "web")])).unwrap();
         world.run_for(5 * SECOND);
         world.crash(SICK);
         world.run_for(down_seconds * SECOND);
-        world.start(SICK, Config::lan());
+        world.start(SICK, Config::memberlist());
         world.act(SICK, |node, now| node.join(now, &[addr(0)]));
         world.run_for(SECOND);
         for _ in 0..60 {

@@ -22,7 +22,7 @@ fn request(cluster: &mut Cluster, port: u16) -> (StreamId, Result<(), StreamErro
 #[test]
 fn answers_that_wait_to_be_written_count_against_the_buffers() {
     const STATE: usize = 200_000;
-    let config = Config { stream_buffers_max: 1 << 20, ..Config::lan() };
+    let config = Config { stream_buffers_max: 1 << 20, ..Config::memberlist() };
     let mut cluster = Cluster::new(1, &config);
     let state = Bytes::from(vec![7; STATE]);
     cluster.act(0, |node, _| node.set_channel_state(Channel::BARE, state));
@@ -45,7 +45,7 @@ fn answers_that_wait_to_be_written_count_against_the_buffers() {
 
 #[test]
 fn a_reliable_message_beyond_the_buffers_is_refused() {
-    let config = Config { stream_buffers_max: 1 << 16, ..Config::lan() };
+    let config = Config { stream_buffers_max: 1 << 16, ..Config::memberlist() };
     let mut cluster = Cluster::joined(2, &config);
     cluster.cut(0, 1);
     let send = |cluster: &mut Cluster, len: usize| {
@@ -62,7 +62,7 @@ fn a_reliable_message_beyond_the_buffers_is_refused() {
 
 #[test]
 fn the_buffered_bytes_are_reported_until_their_stream_ends() {
-    let mut cluster = Cluster::new(1, &Config::lan());
+    let mut cluster = Cluster::new(1, &Config::memberlist());
     assert_eq!(cluster.node(0).gauges().stream_bytes(), 0);
     let mut bytes = Vec::new();
     PushPullHeader { nodes: 0, user_state_len: 2_000, join: false }.encode(&mut bytes).unwrap();

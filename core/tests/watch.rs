@@ -32,7 +32,7 @@ fn tells(cluster: &mut Cluster, at: usize, watch: &mut Watch, expected: &[&str])
 
 #[test]
 fn a_watch_begins_with_those_present_and_tells_each_change_once() {
-    let mut cluster = Cluster::joined(4, &Config::lan());
+    let mut cluster = Cluster::joined(4, &Config::memberlist());
     let mut watch = Watch::new("role", "web");
     tells(&mut cluster, 0, &mut watch, &[]);
     serve(&mut cluster, 3, &[("role", "web")]);
@@ -58,7 +58,7 @@ fn a_watch_begins_with_those_present_and_tells_each_change_once() {
 
 #[test]
 fn a_suspicion_and_a_quick_restart_are_no_news() {
-    let mut cluster = Cluster::joined(3, &Config::lan());
+    let mut cluster = Cluster::joined(3, &Config::memberlist());
     serve(&mut cluster, 1, &[("role", "web")]);
     let mut watch = Watch::new("role", "web");
     let is_known = |cluster: &Cluster| cluster.node(0).members().with("role", "web").count() == 1;
@@ -66,7 +66,7 @@ fn a_suspicion_and_a_quick_restart_are_no_news() {
     assert_eq!(told(&cluster, 0, &mut watch), Some(vec![name(1).to_string()]));
     let meta = cluster.node(0).member(name(1).as_bytes()).unwrap().meta.to_vec();
     cluster.crash(1);
-    cluster.start_at(1, Config::lan(), 9);
+    cluster.start_at(1, Config::memberlist(), 9);
     serve(&mut cluster, 1, &[("role", "web")]);
     cluster.act(1, |node, now| node.join(now, &[addr(0)]));
     let is_anew =
@@ -77,7 +77,7 @@ fn a_suspicion_and_a_quick_restart_are_no_news() {
 
 #[test]
 fn a_node_that_leaves_tells_no_smaller_cluster() {
-    let mut cluster = Cluster::joined(2, &Config::lan());
+    let mut cluster = Cluster::joined(2, &Config::memberlist());
     serve(&mut cluster, 0, &[("role", "web")]);
     let mut watch = Watch::new("role", "web");
     tells(&mut cluster, 0, &mut watch, &["node-0"]);

@@ -76,7 +76,7 @@ fn config(draw: &mut Draw<'_>) -> Config {
         seen_max: 16,
         rumor_queue_bytes_max: 1 << 16,
         payload_cache_bytes_max: 1 << 10,
-        ..Config::lan()
+        ..Config::memberlist()
     }
 }
 

@@ -152,7 +152,7 @@ impl<'a> Setup<'a> {
             compression: self.compression,
             keyring: self.sealed.map_or_else(Keyring::new, |_| keyring().clone()),
             protocol_version: if self.sealed == Some(Version::Padded) { 1 } else { 2 },
-            ..Config::lan()
+            ..Config::memberlist()
         }
     }
 }

@@ -70,7 +70,7 @@ struct Options {
 
 fn options(mut args: impl Iterator<Item = String>) -> Result<Options> {
     let (mut name, mut bind) = (String::from("rust"), String::from("127.0.0.1:0"));
-    let (mut config, mut meta, mut state) = (Config::lan(), Vec::new(), Bytes::new());
+    let (mut config, mut meta, mut state) = (Config::memberlist(), Vec::new(), Bytes::new());
     let mut delays = Vec::new();
     while let Some(flag) = args.next() {
         let value = args.next().ok_or_else(|| format!("{flag} needs a value"))?;
@@ -94,11 +94,12 @@ fn options(mut args: impl Iterator<Item = String>) -> Result<Options> {
     Ok(Options { node, meta, state, delays })
 }
 
+/// Returns the settings of a profile, with classic gossip as in the Go program.
 fn profile(name: &str) -> Result<Config> {
     Ok(match name {
-        "lan" => Config::lan(),
-        "wan" => Config::wan(),
-        "local" => Config::local(),
+        "lan" => Config::memberlist(),
+        "wan" => Config { rumor_mode: Mode::Classic, ..Config::wan() },
+        "local" => Config { rumor_mode: Mode::Classic, ..Config::local() },
         "serf" => Config::serf(),
         other => return Err(format!("no profile is called {other}").into()),
     })

@@ -408,7 +408,7 @@ mod tests {
             rumor_mode: Mode::Matching,
             neighbors: (2..6).map(addr).collect(),
             probe_interval: None,
-            ..Config::lan()
+            ..Config::memberlist()
         };
         let identity = Identity {
             name: NodeName::new("me").unwrap(),

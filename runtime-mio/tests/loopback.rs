@@ -46,6 +46,7 @@ fn fast() -> Config {
         gossip_interval: Some(Duration::from_millis(20)),
         // The preset's two copies per node would miss one of four nodes in one run of nine.
         rumor_retransmit_mult: 16,
+        rumor_mode: Mode::Classic,
         ..Config::local()
     }
 }
@@ -291,7 +292,8 @@ fn one_loop_runs_a_node_in_a_lan_and_one_in_a_wan_pool() {
         gossip_interval: Some(Duration::from_millis(20)),
         ..preset
     };
-    let (lan, wan) = (pool("lan", Config::lan()), pool("wan", Config::wan()));
+    let wan = Config { rumor_mode: Mode::Classic, ..Config::wan() };
+    let (lan, wan) = (pool("lan", Config::memberlist()), pool("wan", wan));
     let mut server = world();
     let in_lan = server.add(options("server", "127.0.0.1:0", lan.clone())).unwrap();
     let in_wan = server.add(options("server.dc1", "127.0.0.1:0", wan.clone())).unwrap();

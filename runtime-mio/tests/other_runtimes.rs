@@ -38,7 +38,7 @@ struct Pair {
 impl Pair {
     fn new() -> Self {
         let mut ours = Runtime::new(Log::default()).unwrap().0;
-        let params = Params::try_from(Config::lan()).unwrap();
+        let params = Params::try_from(Config::memberlist()).unwrap();
         let bind = "127.0.0.1:0".parse().unwrap();
         let key = ours.add(NodeOptions::new(NodeName::new("mio").unwrap(), bind, params)).unwrap();
         // The free port that the system chose for TCP may be taken for UDP.

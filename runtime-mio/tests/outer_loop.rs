@@ -43,7 +43,7 @@ fn run_until(runtime: &mut Inner, is_done: impl Fn(&Inner) -> bool) {
 /// Adds a node that has no periodic timers.
 fn add(runtime: &mut Inner, name: &str) -> NodeKey {
     let options = NodeOptions::quick(name, "127.0.0.1:0").unwrap().configure(|config| {
-        *config = Config::lan();
+        *config = Config::memberlist();
         (config.probe_interval, config.gossip_interval) = (None, None);
         (config.push_pull_interval, config.heal_interval) = (None, None);
     });

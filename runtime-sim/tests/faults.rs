@@ -481,7 +481,7 @@ fn id(index: usize) -> ProcessId {
 
 /// Nodes that meet soon.
 fn lively() -> Config {
-    Config { push_pull_interval: Some(SECOND), ..Config::lan() }
+    Config { push_pull_interval: Some(SECOND), ..Config::memberlist() }
 }
 
 fn params(config: Config) -> Params {
@@ -491,7 +491,7 @@ fn params(config: Config) -> Params {
 /// Two nodes that know each other, and say nothing unless told to.
 fn pair(network: Network) -> Quiet {
     let mut world = World::watched(9, Network::default(), Log::default());
-    let config = Config { probe_interval: None, push_pull_interval: None, ..Config::lan() };
+    let config = Config { probe_interval: None, push_pull_interval: None, ..Config::memberlist() };
     for index in [A, B] {
         world.spawn(Spawn::numbered(index, params(config.clone())), Inbox::default());
     }

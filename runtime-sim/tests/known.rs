@@ -26,7 +26,8 @@ impl App for Ear {
 fn world(size: usize) -> World<Ear> {
     let latency = Latency::Uniform(Duration::from_millis(2));
     let mut world = World::new(11, Network { latency, ..Network::default() });
-    let config = Config { stagger: Stagger::Random, push_pull_interval: None, ..Config::lan() };
+    let config =
+        Config { stagger: Stagger::Random, push_pull_interval: None, ..Config::memberlist() };
     let params = Params::try_from(config).unwrap();
     let spawns = (0..size).map(|index| (Spawn::numbered(index, params.clone()), Ear::default()));
     let ids = world.spawn_known(spawns);

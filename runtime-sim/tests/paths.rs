@@ -145,7 +145,8 @@ fn bytes_that_waited_for_a_cut_link_pay_until_the_limit_is_removed() {
 
 /// Returns three members that do not probe each other, on a network without delay.
 fn trio() -> World<Arrivals> {
-    let params = Params::lan().configure(|it| (it.probe_interval, it.compression) = (None, false));
+    let params =
+        Params::memberlist().configure(|it| (it.probe_interval, it.compression) = (None, false));
     let params = params.unwrap();
     let mut world = World::new(1, Network::default());
     world.spawn_known((0..3).map(|it| (Spawn::numbered(it, params.clone()), Arrivals::default())));

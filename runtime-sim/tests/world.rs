@@ -295,7 +295,7 @@ fn quiet() -> Network {
 }
 
 fn params() -> Params {
-    Params::try_from(Config { push_pull_interval: Some(SECOND), ..Config::lan() }).unwrap()
+    Params::try_from(Config { push_pull_interval: Some(SECOND), ..Config::memberlist() }).unwrap()
 }
 
 fn world(size: usize, network: Network) -> World<Notebook> {
@@ -325,7 +325,7 @@ fn joined(size: usize, network: Network) -> World<Notebook> {
 /// Three nodes that know each other, and say nothing unless told to.
 fn at_rest(network: Network) -> World<Notebook> {
     let mut world = World::new(3, network);
-    let silent = Config { probe_interval: None, push_pull_interval: None, ..Config::lan() };
+    let silent = Config { probe_interval: None, push_pull_interval: None, ..Config::memberlist() };
     let params = Params::try_from(silent).unwrap();
     for index in 0..3 {
         world.spawn(Spawn::numbered(index, params.clone()), Notebook::default());

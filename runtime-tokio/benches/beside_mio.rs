@@ -74,7 +74,7 @@ fn measure() -> Result {
 }
 
 fn options(number: usize) -> Result<NodeOptions> {
-    let config = Config { rumor_mode: Mode::Matching, ..Config::lan() };
+    let config = Config { rumor_mode: Mode::Matching, ..Config::memberlist() };
     let name = NodeName::new(format!("member-{number}"))?;
     Ok(NodeOptions::new(name, "127.0.0.1:0".parse()?, Params::try_from(config)?))
 }

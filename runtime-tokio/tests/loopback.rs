@@ -90,7 +90,7 @@ fn is_rumor(fact: &EventKind, words: &[u8]) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_join_set_tags_broadcast_and_leave() {
-    let clusters = joined(&["ada", "bob", "eve"], &Config::lan()).await;
+    let clusters = joined(&["ada", "bob", "eve"], &Config::memberlist()).await;
     let [ada, bob, eve] = &clusters[..] else { unreachable!() };
     bob.set_tags([("role", "web"), ("port", "8080")]).unwrap();
     let is_web = |seen: &Cluster| seen.members().iter().any(|one| one.tag("role") == Some("web"));
@@ -123,7 +123,7 @@ async fn members_join_set_tags_broadcast_and_leave() {
     assert_eq!(bob.join(&[ada.local_addr()]).await, Err(JoinError::Left));
     timeout(TIMEOUT, bob.leave()).await.expect("it has left");
 
-    let params = Params::try_from(Config::lan()).unwrap();
+    let params = Params::try_from(Config::memberlist()).unwrap();
     let again = NodeOptions::new(NodeName::new("bob").unwrap(), bob.local_addr(), params);
     let bob = Cluster::start(again).await.expect("the port is free");
     bob.join(&[ada.local_addr()]).await.unwrap();
@@ -132,7 +132,8 @@ async fn members_join_set_tags_broadcast_and_leave() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn join_fails_when_the_name_is_taken() {
-    let (ada, other) = (start("ada", Config::lan()).await, start("ada", Config::lan()).await);
+    let (ada, other) =
+        (start("ada", Config::memberlist()).await, start("ada", Config::memberlist()).await);
     let by = ada.local_addr();
     let joined = timeout(TIMEOUT, other.join(&[by])).await.expect("the seed answers");
     let name = NodeName::new("ada").unwrap();
@@ -143,7 +144,8 @@ async fn join_fails_when_the_name_is_taken() {
 #[tokio::test]
 #[should_panic(expected = "use the Node that the closure receives")]
 async fn using_the_cluster_within_a_call_of_its_node_panics() {
-    let (ada, bob) = (start("ada", Config::lan()).await, start("bob", Config::lan()).await);
+    let (ada, bob) =
+        (start("ada", Config::memberlist()).await, start("bob", Config::memberlist()).await);
     assert_eq!(bob.call(|_, _| ada.members().len()), 1, "another member is free");
     ada.call(|_, _| ada.members());
 }
@@ -152,7 +154,7 @@ async fn using_the_cluster_within_a_call_of_its_node_panics() {
 async fn members_with_a_key_exchange_states_larger_than_a_datagram() {
     let mut keyring = Keyring::new();
     keyring.install(Key::new(&[7; 32]).unwrap()).unwrap();
-    let config = Config { keyring, ..Config::lan() };
+    let config = Config { keyring, ..Config::memberlist() };
     let state = vec![b's'; 3 << 20];
     let ada = start("ada", config.clone()).await;
     ada.call(|node, _| node.set_channel_state(CHANNEL, state.clone().into()));
@@ -170,7 +172,7 @@ async fn members_with_a_key_exchange_states_larger_than_a_datagram() {
         |fact: &EventKind| matches!(fact, EventKind::Message { payload, .. } if *payload == letter);
     hears(&mut at_ada, is_letter).await;
 
-    let outsider = start("eve", Config::lan()).await;
+    let outsider = start("eve", Config::memberlist()).await;
     let refused = timeout(TIMEOUT, outsider.join(&[ada.local_addr()])).await.unwrap();
     assert!(matches!(refused, Err(JoinError::Unanswered { .. })), "{refused:?}");
     assert_eq!(ada.members().len(), 2);
@@ -179,7 +181,7 @@ async fn members_with_a_key_exchange_states_larger_than_a_datagram() {
 #[test]
 fn blocking_members_join_broadcast_and_leave() {
     let start = |name, bind| {
-        let params = Params::try_from(Config::lan()).unwrap();
+        let params = Params::try_from(Config::memberlist()).unwrap();
         blocking::Cluster::start(NodeOptions::new(NodeName::new(name).unwrap(), bind, params))
     };
     let any: SocketAddr = "127.0.0.1:0".parse().unwrap();
@@ -250,7 +252,8 @@ fn blocking_members_elect_a_leader_and_receive_messages_in_order() {
 
 #[tokio::test]
 async fn a_seed_that_starts_later_is_found() {
-    let (late, early) = (start("late", Config::lan()).await, start("early", Config::lan()).await);
+    let (late, early) =
+        (start("late", Config::memberlist()).await, start("early", Config::memberlist()).await);
     let addr = late.local_addr();
     let mut ended = late.events();
     drop(late);
@@ -258,7 +261,7 @@ async fn a_seed_that_starts_later_is_found() {
     let alone = early.join(&[addr, early.local_addr()]).await;
     assert!(matches!(alone, Err(JoinError::Unanswered { seed, .. }) if seed == addr), "{alone:?}");
     assert_eq!(early.join(&[early.local_addr()]).await, Ok(()), "a member may be its own seed");
-    let params = Params::try_from(Config::lan()).unwrap();
+    let params = Params::try_from(Config::memberlist()).unwrap();
     let options = NodeOptions::new(NodeName::new("late").unwrap(), addr, params);
     let late = Cluster::start(options).await.unwrap();
     until(&early, "it is tried again", |seen| seen.members().len() == 2).await;
@@ -268,7 +271,7 @@ async fn a_seed_that_starts_later_is_found() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fast_broadcasts_are_not_dropped() {
     const COUNT: u32 = 2_000;
-    let config = Config { rumor_mode: Mode::Matching, ..Config::lan() };
+    let config = Config { rumor_mode: Mode::Matching, ..Config::memberlist() };
     let clusters = joined(&["ada", "bob"], &config).await;
     let [ada, bob] = &clusters[..] else { unreachable!() };
     until(bob, "it is linked", |bob| bob.call(|node, _| node.links().count()) > 0).await;
@@ -289,7 +292,7 @@ async fn fast_broadcasts_are_not_dropped() {
 
 #[tokio::test]
 async fn a_member_for_both_families_is_reached_by_either() {
-    let params = Params::try_from(Config::lan()).unwrap();
+    let params = Params::try_from(Config::memberlist()).unwrap();
     let bind: SocketAddr = "[::]:0".parse().unwrap();
     let advertise = Some("127.0.0.1:0".parse().unwrap());
     let name = NodeName::new("both").unwrap();
@@ -297,7 +300,7 @@ async fn a_member_for_both_families_is_reached_by_either() {
     (both.advertise, both.insecure) = (advertise, true);
     let both = Cluster::start(both).await.unwrap();
     let seed = SocketAddr::from(([127, 0, 0, 1], both.local_addr().port()));
-    let ada = start("ada", Config::lan()).await;
+    let ada = start("ada", Config::memberlist()).await;
     ada.join(&[seed]).await.unwrap();
     let mut events = ada.events();
     both.broadcast(CHANNEL, b"hello").await.unwrap();
@@ -306,7 +309,7 @@ async fn a_member_for_both_families_is_reached_by_either() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_yields_the_members_with_a_tag_after_each_change_until_the_member_leaves() {
-    let clusters = joined(&["ada", "bob"], &Config::lan()).await;
+    let clusters = joined(&["ada", "bob"], &Config::memberlist()).await;
     let [ada, bob] = &clusters[..] else { unreachable!() };
     let mut watch = ada.watch("role", "web");
     let next = async |watch: &mut Watch| {

@@ -307,7 +307,7 @@ mod tests {
 
     #[test]
     fn no_id_is_given_that_a_rumour_of_an_earlier_boot_has() {
-        let params = Params::try_from(Config::lan()).unwrap();
+        let params = Params::try_from(Config::memberlist()).unwrap();
         let mut rumors = Rumors::new([1; 32], &params);
         let (me, epoch) = (NodeName::new("node-a").unwrap(), BootEpoch(1));
         let mut next = |heard: Option<u64>| {
@@ -323,7 +323,7 @@ mod tests {
 
     #[test]
     fn a_forged_sequence_number_leaves_room_for_further_broadcasts() {
-        let mut rumors = Rumors::new([1; 32], &Params::lan());
+        let mut rumors = Rumors::new([1; 32], &Params::memberlist());
         assert!(rumors.skip_block_of(7) && !rumors.skip_block_of(8));
         assert_eq!(rumors.next_sequence, 1 << 32);
         assert!(rumors.skip_block_of(u64::MAX));
@@ -332,7 +332,7 @@ mod tests {
 
     #[test]
     fn a_forwarded_rumour_rests_and_then_has_the_rest_of_its_budget() {
-        let params = Params::try_from(Config::lan()).unwrap();
+        let params = Params::try_from(Config::memberlist()).unwrap();
         let mut rumors = Rumors::new([1; 32], &params);
         let until = Instant::from_micros(1_000);
         rumors.delay(until, Arc::new(Rumor::sample(Channel(1))), 3);

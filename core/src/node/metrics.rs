@@ -255,7 +255,7 @@ mod tests {
             incarnation: Incarnation(1),
             boot_epoch: BootEpoch(1),
         };
-        let figures = Node::new(Instant::ZERO, identity, Params::lan(), [7; 32]).figures();
+        let figures = Node::new(Instant::ZERO, identity, Params::memberlist(), [7; 32]).figures();
         assert!(figures.contains("\nrumormill_members{state=\"alive\"} 1\n"), "{figures}");
         assert!(
             figures.ends_with("\n# TYPE rumormill_health_score gauge\nrumormill_health_score 0\n")
@@ -268,7 +268,7 @@ mod tests {
         let name = NodeName::new("a").unwrap();
         let identity =
             Identity { name, addr, incarnation: Incarnation(1), boot_epoch: BootEpoch(1) };
-        let mut node = Node::new(Instant::ZERO, identity, Params::lan(), [7; 32]);
+        let mut node = Node::new(Instant::ZERO, identity, Params::memberlist(), [7; 32]);
         let is_recent = |node: &Node| node.figures().contains("label_mismatches_recently 1\n");
         assert!(!is_recent(&node));
         // A header with the label `x`, followed by a message type.

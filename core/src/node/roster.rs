@@ -127,7 +127,7 @@ mod tests {
     }
 
     fn params() -> Params {
-        Params::try_from(Config { push_pull_interval: None, ..Config::lan() }).unwrap()
+        Params::try_from(Config { push_pull_interval: None, ..Config::memberlist() }).unwrap()
     }
 
     fn cluster(size: u16) -> Vec<Node> {

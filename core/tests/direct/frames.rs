@@ -11,7 +11,7 @@ use super::*;
 use crate::util::{addr, alive, blob, encoded, identity};
 
 pub(super) fn plain() -> Config {
-    still(Config { compression: false, ..Config::lan() })
+    still(Config { compression: false, ..Config::memberlist() })
 }
 
 /// Node 0 alone, with streams whose other end is the test.

@@ -5,7 +5,7 @@ use crate::util::addr;
 
 #[test]
 fn slow_recipients_delay_only_their_own_messages() {
-    let mut cluster = quiet(4, Config { stream_buffers_max: 12 << 20, ..Config::lan() });
+    let mut cluster = quiet(4, Config { stream_buffers_max: 12 << 20, ..Config::memberlist() });
     for slow in [1, 2] {
         pause(&mut cluster, slow, true);
     }
@@ -29,7 +29,7 @@ fn slow_recipients_delay_only_their_own_messages() {
 
 #[test]
 fn recipients_take_turns_when_there_are_more_than_streams() {
-    let mut cluster = quiet(12, Config { streams_max: 16, ..Config::lan() });
+    let mut cluster = quiet(12, Config { streams_max: 16, ..Config::memberlist() });
     for silent in 1..=8 {
         cluster.cut_streams(0, silent);
     }
@@ -43,7 +43,7 @@ fn recipients_take_turns_when_there_are_more_than_streams() {
 
 #[test]
 fn a_busy_recipient_yields_its_stream() {
-    let mut cluster = quiet(3, Config { streams_max: 3, ..Config::lan() });
+    let mut cluster = quiet(3, Config { streams_max: 3, ..Config::memberlist() });
     for number in 0..2_000 {
         send(&mut cluster, 0, 1, number..number + 1);
         if number == 10 {
@@ -58,8 +58,9 @@ fn a_busy_recipient_yields_its_stream() {
 
 #[test]
 fn more_senders_than_streams_all_get_through_and_a_newcomer_can_join() {
-    let mut cluster = quiet(12, Config::lan());
-    let small = rumormill::Params::try_from(still(Config { streams_max: 4, ..Config::lan() }));
+    let mut cluster = quiet(12, Config::memberlist());
+    let small =
+        rumormill::Params::try_from(still(Config { streams_max: 4, ..Config::memberlist() }));
     cluster.act(0, |node, now| node.set_params(now, small.unwrap()));
     for round in 0..10 {
         for from in 1..12 {
@@ -71,7 +72,7 @@ fn more_senders_than_streams_all_get_through_and_a_newcomer_can_join() {
     assert!((1..12).all(|from| received(&cluster, 0, from).into_iter().eq(0..100)));
     assert_eq!(cluster.node(0).gauges().streams_open(), 4);
     cluster.grow(13);
-    cluster.start(12, still(Config::lan()));
+    cluster.start(12, still(Config::memberlist()));
     cluster.act(12, |node, now| node.join(now, &[addr(0)]));
     cluster.run_for(10 * MS);
     assert_eq!(cluster.node(12).live_members(), 13);
@@ -80,8 +81,10 @@ fn more_senders_than_streams_all_get_through_and_a_newcomer_can_join() {
 #[test]
 fn a_message_beyond_the_limit_of_the_recipient_fails_alone() {
     let limit = |index| if index == 1 { 4_096 } else { 32 << 20 };
-    let mut cluster =
-        Cluster::with(2, |index| Config { stream_message_max: limit(index), ..Config::lan() });
+    let mut cluster = Cluster::with(2, |index| Config {
+        stream_message_max: limit(index),
+        ..Config::memberlist()
+    });
     cluster.join_all();
     send(&mut cluster, 0, 1, 0..100);
     cluster.act(0, |node, now| node.send_reliable(now, &name(1), CHANNEL, &[0; 5_000])).unwrap();

@@ -99,7 +99,7 @@ fn flood(cluster: &mut Cluster, mut disturb: impl FnMut(&mut Cluster, u32)) {
 
 #[test]
 fn a_flood_arrives_in_order_over_one_stream_with_few_acknowledgements() {
-    let mut cluster = quiet(2, Config { events_max: 16, ..Config::lan() });
+    let mut cluster = quiet(2, Config { events_max: 16, ..Config::memberlist() });
     flood(&mut cluster, |_, _| {});
     assert!(received(&cluster, 1, 0).into_iter().eq(0..100_000));
     assert_eq!(cluster.node(0).stats().messages_acknowledged, 100_000);
@@ -110,7 +110,7 @@ fn a_flood_arrives_in_order_over_one_stream_with_few_acknowledgements() {
 
 #[test]
 fn a_flood_arrives_exactly_once_although_its_streams_break() {
-    let mut cluster = quiet(2, Config::lan());
+    let mut cluster = quiet(2, Config::memberlist());
     flood(&mut cluster, |cluster, millis| {
         if millis % 37 == 0 {
             cluster.reset_streams(0);
@@ -125,12 +125,12 @@ fn a_flood_arrives_exactly_once_although_its_streams_break() {
 fn each_message_of_a_flood_is_delivered_or_reported_while_the_recipient_restarts() {
     // The first pause goes unnoticed, and the second ends in a declared death.
     for downtime in [5, 30_000] {
-        let mut cluster = Cluster::joined(2, &Config::lan());
+        let mut cluster = Cluster::joined(2, &Config::memberlist());
         flood(&mut cluster, |cluster, millis| {
             if millis == 50 {
                 cluster.crash(1);
             } else if millis == 50 + downtime {
-                cluster.start_at(1, Config::lan(), 100);
+                cluster.start_at(1, Config::memberlist(), 100);
                 cluster.act(1, |node, now| node.join(now, &[crate::util::addr(0)]));
             }
         });
@@ -148,7 +148,7 @@ fn each_message_of_a_flood_is_delivered_or_reported_while_the_recipient_restarts
 
 #[test]
 fn a_single_message_leaves_at_once_and_an_idle_stream_closes() {
-    let mut cluster = quiet(2, Config::lan());
+    let mut cluster = quiet(2, Config::memberlist());
     send(&mut cluster, 0, 1, 0..1);
     cluster.run_for(SECOND);
     let id = send(&mut cluster, 0, 1, 1..2)[0];
@@ -167,7 +167,7 @@ fn a_single_message_leaves_at_once_and_an_idle_stream_closes() {
 
 #[test]
 fn a_lost_acknowledgement_causes_neither_a_duplicate_nor_a_failure() {
-    let mut cluster = quiet(2, Config::lan());
+    let mut cluster = quiet(2, Config::memberlist());
     send(&mut cluster, 0, 1, 0..1);
     cluster.run_for(SECOND);
     cluster.cut(1, 0);
@@ -183,7 +183,7 @@ fn a_lost_acknowledgement_causes_neither_a_duplicate_nor_a_failure() {
 
 #[test]
 fn a_partition_fails_each_message_after_its_timeout_and_later_ones_arrive() {
-    let mut cluster = quiet(2, Config::lan());
+    let mut cluster = quiet(2, Config::memberlist());
     send(&mut cluster, 0, 1, 0..1);
     cluster.run_for(SECOND);
     cluster.isolate(1);
@@ -206,9 +206,9 @@ fn a_partition_fails_each_message_after_its_timeout_and_later_ones_arrive() {
 
 #[test]
 fn a_sender_is_named_although_the_recipient_does_not_list_it() {
-    let mut cluster = quiet(2, Config::lan());
+    let mut cluster = quiet(2, Config::memberlist());
     cluster.crash(1);
-    cluster.start(1, still(Config::lan()));
+    cluster.start(1, still(Config::memberlist()));
     send(&mut cluster, 0, 1, 0..1);
     cluster.run_for(SECOND);
     assert_eq!((cluster.state(1, 0), received(&cluster, 1, 0)), (None, vec![0]));
@@ -216,7 +216,7 @@ fn a_sender_is_named_although_the_recipient_does_not_list_it() {
 
 #[test]
 fn a_member_can_send_to_itself() {
-    let mut cluster = quiet(1, Config::lan());
+    let mut cluster = quiet(1, Config::memberlist());
     send(&mut cluster, 0, 0, 0..3);
     cluster.run_for(SECOND);
     assert_eq!(received(&cluster, 0, 0), [0, 1, 2]);
@@ -224,7 +224,7 @@ fn a_member_can_send_to_itself() {
 
 #[test]
 fn a_member_that_leaves_delivers_or_reports_its_messages_first() {
-    let mut cluster = Cluster::joined(3, &Config::lan());
+    let mut cluster = Cluster::joined(3, &Config::memberlist());
     pause(&mut cluster, 2, true);
     send(&mut cluster, 0, 1, 0..20_000);
     send(&mut cluster, 0, 2, 0..5_000);
@@ -247,7 +247,7 @@ fn a_member_that_leaves_delivers_or_reports_its_messages_first() {
 
 #[test]
 fn messages_fail_when_their_recipient_leaves() {
-    let mut cluster = Cluster::joined(2, &Config::lan());
+    let mut cluster = Cluster::joined(2, &Config::memberlist());
     pause(&mut cluster, 1, true);
     let sent = send(&mut cluster, 0, 1, 0..1)[0];
     cluster.act(1, Node::leave);
@@ -261,7 +261,7 @@ fn messages_fail_when_their_recipient_leaves() {
 
 #[test]
 fn a_pause_of_the_sender_does_not_time_its_messages_out() {
-    let mut cluster = Cluster::joined(2, &Config { suspicion_mult: 60, ..Config::lan() });
+    let mut cluster = Cluster::joined(2, &Config { suspicion_mult: 60, ..Config::memberlist() });
     send(&mut cluster, 0, 1, 0..1);
     cluster.run_for(SECOND);
     send(&mut cluster, 0, 1, 1..2);
@@ -275,7 +275,7 @@ fn a_session_is_encrypted_and_survives_a_change_of_keys() {
     let [old, new] = [1, 2].map(|byte| Key::new(&[byte; 16]).unwrap());
     let mut keyring = Keyring::new();
     keyring.install(old.clone()).unwrap();
-    let mut cluster = quiet(2, Config { keyring, label: b"blue".to_vec(), ..Config::lan() });
+    let mut cluster = quiet(2, Config { keyring, label: b"blue".to_vec(), ..Config::memberlist() });
     send(&mut cluster, 0, 1, 0..2);
     cluster.run_for(SECOND);
     for index in [0, 1] {

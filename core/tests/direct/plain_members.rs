@@ -11,7 +11,7 @@ use crate::util::encoded;
 /// Node 1 advertises nothing, like a member of memberlist.
 fn with_plain_member() -> Cluster {
     let mut cluster =
-        Cluster::with(2, |index| still(Config { advertise: index == 0, ..Config::lan() }));
+        Cluster::with(2, |index| still(Config { advertise: index == 0, ..Config::memberlist() }));
     cluster.join_all();
     cluster.run_for(SECOND);
     cluster

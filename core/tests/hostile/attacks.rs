@@ -33,7 +33,7 @@ struct Victim {
 
 impl Victim {
     fn new() -> Self {
-        let mut world = Cluster::new(1, &still(Config::lan()));
+        let mut world = Cluster::new(1, &still(Config::memberlist()));
         for index in 1..=3 {
             world.hear(0, index, &alive(index, |_| ()));
         }
@@ -113,7 +113,7 @@ fn flipped_bits_and_cuts_of_the_corpora_are_survived() {
 /// Attack 4 in small steps: each statement lies as far above the last as is believed.
 #[test]
 fn many_small_steps_lead_no_higher_than_the_window() {
-    let mut cluster = Cluster::joined(3, &Config::lan());
+    let mut cluster = Cluster::joined(3, &Config::memberlist());
     for step in 1..200_u32 {
         let incarnation = step * 60_000;
         let forged = alive_message(1, addr(1), incarnation);
@@ -129,7 +129,7 @@ fn many_small_steps_lead_no_higher_than_the_window() {
 fn accusations_of_high_incarnations_evict_nobody_for_good() {
     for incarnation in [u32::MAX, u32::MAX - 1, u32::MAX / 2, 1 << 16, 1 << 15, 5] {
         for (accuse, from) in [(Accuse::Suspect, 2), (Accuse::Dead, 2), (Accuse::Dead, 1)] {
-            let mut cluster = Cluster::joined(8, &Config::lan());
+            let mut cluster = Cluster::joined(8, &Config::memberlist());
             cluster.run_for(5 * SECOND);
             let forged = accusation(accuse, 1, from, incarnation);
             for index in [0, 3, 5] {

@@ -11,7 +11,7 @@ use crate::util::{Accuse, Cluster, accusation, addr, alive, blob, exchange, name
 const SECOND: Duration = Duration::from_secs(1);
 
 fn world() -> Cluster {
-    let mut world = Cluster::new(1, &still(Config::lan()));
+    let mut world = Cluster::new(1, &still(Config::memberlist()));
     world.hear(0, 1, &alive(1, |_| ()));
     world.settle(0, 1);
     world
@@ -139,7 +139,7 @@ fn a_stranger_with_incarnation_0_leaves_no_phantom() {
 /// Dead with `Node` = `From` about a live member. It looks like a leave message; the victim refutes.
 #[test]
 fn a_forged_leave_message_is_refuted() {
-    let mut cluster = Cluster::joined(5, &Config::lan());
+    let mut cluster = Cluster::joined(5, &Config::memberlist());
     let forged = accusation(Accuse::Dead, 1, 1, 1);
     cluster.hear(0, 99, &forged);
     assert_eq!(cluster.state(0, 1), Some(MemberState::Left));
@@ -153,7 +153,7 @@ fn a_forged_leave_message_is_refuted() {
 /// application does not fetch is bounded.
 #[test]
 fn flapping_meta_costs_one_place_in_the_queue_and_a_bounded_number_of_events() {
-    let config = Config { events_max: 16, ..still(Config::lan()) };
+    let config = Config { events_max: 16, ..still(Config::memberlist()) };
     let mut world = Cluster::new(1, &config);
     world.facts(0);
     for incarnation in 1..10_000_u32 {
@@ -174,7 +174,7 @@ fn flapping_meta_costs_one_place_in_the_queue_and_a_bounded_number_of_events() {
 /// Replay of old packets. What a node learned since is not undone.
 #[test]
 fn packets_of_the_past_change_nothing() {
-    let mut cluster = Cluster::joined(4, &Config::lan());
+    let mut cluster = Cluster::joined(4, &Config::memberlist());
     cluster.hear(2, 99, &accusation(Accuse::Suspect, 2, 1, 7));
     cluster.act(1, |node, now| node.set_meta(now, b"new")).unwrap();
     cluster.act(3, rumormill::Node::leave);
@@ -196,7 +196,7 @@ fn packets_of_the_past_change_nothing() {
 
 #[test]
 fn ten_minutes_of_replayed_packets_do_not_roll_back_a_restarted_node() {
-    let mut cluster = Cluster::joined(3, &Config::lan());
+    let mut cluster = Cluster::joined(3, &Config::memberlist());
     for minute in 0..10 {
         cluster.act(1, |node, now| node.set_meta(now, &[minute])).unwrap();
         cluster.run_for(60 * SECOND);
@@ -204,7 +204,7 @@ fn ten_minutes_of_replayed_packets_do_not_roll_back_a_restarted_node() {
     let past: Vec<_> = cluster.sent.drain(..).filter(|sent| sent.to == addr(0)).collect();
     assert!(past.len() > 600, "{} datagrams", past.len());
     cluster.crash(0);
-    cluster.start(0, Config::lan());
+    cluster.start(0, Config::memberlist());
     cluster.act(0, |node, now| node.join(now, &[addr(1)]));
     cluster.run_for(5 * SECOND);
     let view = |cluster: &Cluster| -> Vec<_> {
@@ -222,8 +222,8 @@ fn ten_minutes_of_replayed_packets_do_not_roll_back_a_restarted_node() {
 /// The names exceed the limit sixteenfold, as a million names exceed the default limit.
 #[test]
 fn a_flood_of_invented_names_fills_the_table_and_evicts_nobody() {
-    assert_eq!(Config::lan().members_max, 65_536);
-    let mut world = Cluster::new(1, &Config { members_max: 64, ..still(Config::lan()) });
+    assert_eq!(Config::memberlist().members_max, 65_536);
+    let mut world = Cluster::new(1, &Config { members_max: 64, ..still(Config::memberlist()) });
     for index in 1..1_024 {
         world.hear(0, index, &alive(index, |_| ()));
     }

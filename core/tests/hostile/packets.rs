@@ -18,7 +18,7 @@ use crate::util::{
 
 /// Node 0 alone, who knows nodes 1 and 2 and has told all that it knows.
 fn world() -> Cluster {
-    let mut world = Cluster::new(1, &still(Config::lan()));
+    let mut world = Cluster::new(1, &still(Config::memberlist()));
     for index in 1..=2 {
         world.hear(0, index, &alive(index, |_| ()));
     }
@@ -77,7 +77,7 @@ fn datagrams_with_another_label_are_dropped_and_counted() {
     let labelled = [b"\xf4\x04blue", &news[..]].concat();
     assert_eq!(refusal(&mut world, &labelled), PacketError::LabelMismatch);
     assert_eq!(world.node(0).stats().label_mismatches, 1);
-    let blue = Config { label: b"blue".to_vec(), ..still(Config::lan()) };
+    let blue = Config { label: b"blue".to_vec(), ..still(Config::memberlist()) };
     let mut cluster = Cluster::new(1, &blue);
     for packet in [news, [b"\xf4\x05green", &labelled[6..]].concat()] {
         let refused = cluster.act(0, |node, now| node.handle_packet(now, addr(1), &packet));
@@ -239,7 +239,7 @@ fn probes_for_others_are_limited_in_number() {
     }
     let stats = world.node(0).stats();
     assert_eq!((stats.relays, stats.relays_refused, world.sent.len()), (256, 44, 256));
-    world.run_for(Config::lan().probe_timeout);
+    world.run_for(Config::memberlist().probe_timeout);
     world.hear(0, 9, &indirect_ping(1, 300, false));
     assert_eq!(world.node(0).stats().relays, 257, "their time is over");
 }
@@ -260,7 +260,7 @@ fn lone_node(seed: u8) -> Node {
         incarnation: Incarnation(1),
         boot_epoch: BootEpoch(1),
     };
-    Node::new(Instant::ZERO, identity, Params::try_from(Config::lan()).unwrap(), [seed; 32])
+    Node::new(Instant::ZERO, identity, Params::try_from(Config::memberlist()).unwrap(), [seed; 32])
 }
 
 /// Forged ack. Whoever cannot read our datagrams has to guess the number.
@@ -351,7 +351,7 @@ fn questions(number: u8) -> Vec<u8> {
 
 #[test]
 fn questions_who_is_near_buy_few_answers() {
-    let config = Config { rumor_mode: Mode::Matching, ..still(Config::lan()) };
+    let config = Config { rumor_mode: Mode::Matching, ..still(Config::memberlist()) };
     let config = Config { find_links: Some(true), ..config };
     let mut cluster = Cluster::new(3, &config);
     cluster.join_pairwise();

@@ -15,7 +15,7 @@ use rumormill::{
 use crate::util::{Cluster, addr, alive, encoded, exchange, name, statement, still};
 
 fn world() -> Cluster {
-    let mut world = Cluster::new(1, &still(Config::lan()));
+    let mut world = Cluster::new(1, &still(Config::memberlist()));
     world.hear(0, 1, &alive(1, |_| ()));
     world.settle(0, 1);
     world
@@ -51,7 +51,7 @@ fn streams_are_limited_in_all_and_per_address_and_end_in_time() {
     let taken = others.filter(|&(ip, port)| accept(&mut world, ip, port).is_some()).count();
     let displaced = world.closed.len();
     assert_eq!(32 + taken - displaced, 112, "seven eighths: the rest is for our own");
-    let timeout = Config::lan().stream_timeout;
+    let timeout = Config::memberlist().stream_timeout;
     // A byte now and then buys no time.
     world.run_for(timeout / 2);
     let dribble = StreamInput::Bytes(b"\x06");
@@ -72,7 +72,7 @@ fn ten_thousand_silent_connections_never_exceed_the_limit() {
         assert!(taken - world.closed.len() <= 112);
     }
     assert_eq!(taken - world.closed.len(), 112);
-    world.run_for(Config::lan().stream_timeout);
+    world.run_for(Config::memberlist().stream_timeout);
     assert_eq!(world.closed.len(), taken);
 }
 
@@ -135,7 +135,7 @@ fn negative_and_huge_counts_are_refused_before_anything_follows() {
 /// Endless records in the clear.
 #[test]
 fn an_endless_list_ends_at_the_limit_of_a_message() {
-    let config = Config { stream_message_max: 1 << 16, ..still(Config::lan()) };
+    let config = Config { stream_message_max: 1 << 16, ..still(Config::memberlist()) };
     let mut world = Cluster::new(1, &config);
     let mut header = Vec::new();
     PushPullHeader { nodes: 1 << 20, user_state_len: 0, join: true }.encode(&mut header).unwrap();
@@ -191,7 +191,7 @@ fn a_ping_on_a_stream_is_answered_unless_it_is_for_another() {
 #[test]
 fn a_refusal_is_told_in_few_words_whatever_its_length() {
     for len in [300, 60_000] {
-        let mut cluster = Cluster::new(2, &still(Config::lan()));
+        let mut cluster = Cluster::new(2, &still(Config::memberlist()));
         cluster.cut(0, 1);
         cluster.act(1, |node, now| node.join(now, &[addr(0)]));
         cluster.run_for(Duration::from_millis(100));
@@ -230,7 +230,7 @@ fn answers_and_types_of_packets_as_requests_are_closed() {
 
 /// Two members with a gossip key that have not met, and whose streams share 1 MiB of buffers.
 fn keyed_pair() -> Cluster {
-    let mut config = Config { stream_buffers_max: 1 << 20, ..still(Config::lan()) };
+    let mut config = Config { stream_buffers_max: 1 << 20, ..still(Config::memberlist()) };
     config.keyring.install(Key::new(&[1; 16]).unwrap()).unwrap();
     Cluster::new(2, &config)
 }

@@ -47,7 +47,7 @@ impl Crowd {
             retransmit_mult: 1,
             gossip_fanout: 40,
             spread_bare: Some(true),
-            ..Config::lan()
+            ..Config::memberlist()
         };
         let params = Params::try_from(config).unwrap();
         let node = Node::new(Instant::ZERO, identity, params, [1; 32]);

@@ -16,7 +16,7 @@ pub fn matching(neighbors: &[usize]) -> Config {
         rumor_mode: Mode::Matching,
         neighbors: neighbors.iter().copied().map(addr).collect(),
         floor: false,
-        ..Config::lan()
+        ..Config::memberlist()
     }
 }
 

@@ -14,8 +14,8 @@ PACKET_TASKS = {
     "20 known updates, encrypted": "process 20 known updates, encrypted",
 }
 HEAP_SETTINGS = {
-    "lan": "`Config::lan` (mode `classic`)",
-    "lan, small limits": "`Config::lan` with small limits",
+    "lan": "`Config::memberlist` (mode `classic`)",
+    "lan, small limits": "`Config::memberlist` with small limits",
     "quick": "`Config::quick` (mode `matching`)",
     "quick, small limits": "`Config::quick` with small limits",
 }

@@ -312,7 +312,7 @@ fn start(seed: u64, graph: &Graph, repair: bool) -> World<BroadcastObserver> {
 }
 
 fn params(graph: &Graph, index: usize, repair: bool) -> Params {
-    let any = Params::try_from(Config::lan()).expect("the preset is valid");
+    let any = Params::try_from(Config::memberlist()).expect("the preset is valid");
     let addr = |index| Spawn::numbered(index, any.clone()).addr;
     let config = Config {
         rumor_mode: Mode::Matching,
@@ -323,7 +323,7 @@ fn params(graph: &Graph, index: usize, repair: bool) -> Params {
         push_pull_interval: None,
         heal_interval: None,
         members_max: graph.neighbors(index).len() + 1,
-        ..Config::lan()
+        ..Config::memberlist()
     };
     Params::try_from(config).expect("the study's parameters fit together")
 }

@@ -185,8 +185,8 @@ fn main() {
     let loads = LOADS.map(|(per_second, len)| format!("{per_second} x {len} bytes a second"));
     println!("| settings | {} |", loads.join(" | "));
     for (name, params) in [
-        ("lan", Params::lan()),
-        ("lan, small limits", with_small_limits(Config::lan())),
+        ("lan", Params::memberlist()),
+        ("lan, small limits", with_small_limits(Config::memberlist())),
         ("quick", Params::quick()),
         ("quick, small limits", with_small_limits(Config::quick())),
     ] {

@@ -207,7 +207,7 @@ fn network() -> Network {
 }
 
 fn config() -> Config {
-    Config { stagger: Stagger::Random, ..Config::lan() }
+    Config { stagger: Stagger::Random, ..Config::memberlist() }
 }
 
 /// Index of the process at an address of [`Spawn::numbered`].

@@ -26,7 +26,7 @@ impl App for Numbers {
 
 #[test]
 fn a_burst_that_outlasts_the_memory_of_its_ids_does_not_echo() {
-    let mut world = start(SIZE, &Config { seen_for: 10 * SECOND, ..Config::lan() });
+    let mut world = start(SIZE, &Config { seen_for: 10 * SECOND, ..Config::memberlist() });
     (0..300).for_each(|number| broadcast(&mut world, number, 1_000));
     world.run_for(60 * SECOND);
     assert!(world.ids().all(|id| world.node(id).unwrap().gauges().rumors_waiting() == 0));
@@ -50,7 +50,7 @@ fn a_member_that_returns_does_not_bring_back_broadcasts_whose_ids_were_displaced
 
 #[test]
 fn a_writer_that_obeys_backpressure_is_paced_by_the_gossip_ticks() {
-    let mut world = start(SIZE, &Config::lan());
+    let mut world = start(SIZE, &Config::memberlist());
     write(&mut world, 200, 1_000, 60 * SECOND);
     assert_eq!(world.node(writer()).unwrap().stats().rumors_dropped, 0);
     // Random gossip misses a member now and then.
@@ -104,7 +104,7 @@ fn every_member_names_the_member_that_forces_trees_until_it_is_gone() {
 
 #[test]
 fn a_backlog_ends_although_nobody_answers_and_never_holds_up_a_store() {
-    for config in [Config::lan(), Config::quick()] {
+    for config in [Config::memberlist(), Config::quick()] {
         let mut world = start(SIZE, &Config { probe_interval: None, ..config });
         world.set_partition(&[writer()]);
         (0..150).for_each(|number| broadcast(&mut world, number, 1_000));
@@ -120,7 +120,7 @@ fn a_lone_node_and_the_modes_of_the_thesis_have_no_backlog() {
     for (size, rumor_mode) in
         [(1, Classic), (1, Matching), (SIZE, ThesisClassic), (SIZE, ThesisMatching)]
     {
-        let mut world = start(size, &Config { rumor_mode, ..Config::lan() });
+        let mut world = start(size, &Config { rumor_mode, ..Config::memberlist() });
         (0..150).for_each(|number| broadcast(&mut world, number, 1_000));
         assert!(!is_backlogged(&world), "{rumor_mode:?}");
     }
@@ -149,7 +149,7 @@ fn start_with<I: IntoIterator<Item = usize>>(
 }
 
 fn address(index: usize) -> SocketAddr {
-    Spawn::numbered(index, Params::lan()).addr
+    Spawn::numbered(index, Params::memberlist()).addr
 }
 
 fn writer() -> ProcessId {

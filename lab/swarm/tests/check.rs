@@ -145,7 +145,8 @@ fn handed(prepare: impl Fn(&mut Node), cause: Cause, is_thrown_away: bool) -> Op
         incarnation: Incarnation(1),
         boot_epoch: BootEpoch(1),
     };
-    let params = Params::try_from(Config { rumor_mode: Mode::Classic, ..Config::lan() }).unwrap();
+    let params =
+        Params::try_from(Config { rumor_mode: Mode::Classic, ..Config::memberlist() }).unwrap();
     let mut node = Node::new(Instant::ZERO, identity, params, [2; 32]);
     checker.started(now, me, &node);
     checker.received(now, me, sender.local().addr, &buf[..len]);
@@ -288,7 +289,7 @@ fn telling(checker: &mut Checker, mode: Mode) -> (Node, RumorId) {
         rumor_mode: mode,
         neighbors: vec![member_addr()],
         probe_interval: None,
-        ..Config::lan()
+        ..Config::memberlist()
     };
     let mut node = node_with(config, &[]);
     checker.started(Instant::ZERO, first(), &node);
@@ -392,7 +393,7 @@ fn owned(homes: &[[u8; 4]]) -> Checker {
             incarnation: Incarnation(5),
             boot_epoch: BootEpoch(1),
         };
-        let params = Params::try_from(Config::lan()).unwrap();
+        let params = Params::try_from(Config::memberlist()).unwrap();
         let owner = Node::new(Instant::ZERO, identity, params, [1; 32]);
         checker.started(Instant::ZERO, ProcessId::new(1), &owner);
     }
@@ -502,7 +503,7 @@ fn dead(incarnation: u32) -> Message<'static> {
 }
 
 fn node(statements: &[Message<'_>]) -> Node {
-    node_with(Config { rumor_mode: Mode::Classic, ..Config::lan() }, statements)
+    node_with(Config { rumor_mode: Mode::Classic, ..Config::memberlist() }, statements)
 }
 
 fn node_with(config: Config, statements: &[Message<'_>]) -> Node {

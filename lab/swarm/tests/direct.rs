@@ -28,7 +28,7 @@ impl App for Reader {
 fn distant_recipients_that_outnumber_the_streams_all_get_their_message() {
     // Eight streams serve the first cluster in more than a timeout. In the second, one round trip exceeds a turn.
     for (size, one_way) in [(60, 400 * MS), (13, 700 * MS)] {
-        let mut world = start(size, one_way, Config { streams_max: 16, ..Config::lan() });
+        let mut world = start(size, one_way, Config { streams_max: 16, ..Config::memberlist() });
         (1..size).for_each(|to| send(&mut world, 0, to, 10));
         world.run_for(25 * SECOND);
         assert_eq!(outcomes(&world), (size - 1, 0), "{one_way:?}");
@@ -38,7 +38,7 @@ fn distant_recipients_that_outnumber_the_streams_all_get_their_message() {
 #[test]
 fn a_long_message_times_out_only_when_its_bytes_stop() {
     for (stops, expected) in [(false, (2, 0)), (true, (0, 2))] {
-        let mut world = start(2, 20 * MS, Config::lan());
+        let mut world = start(2, 20 * MS, Config::memberlist());
         let link = |bytes_per_second| Some(Bandwidth { bytes_per_second, queue_bytes_max: 8_000 });
         world.set_bandwidth(ProcessId::new(0), link(10_000));
         send(&mut world, 0, 1, 350_000);
@@ -57,7 +57,8 @@ fn a_long_message_times_out_only_when_its_bytes_stop() {
 fn many_senders_do_not_flood_a_recipient_that_is_paused_or_slow() {
     for is_slow in [false, true] {
         // The recipient has room for four of the six windows.
-        let mut world = start(7, MS, Config { stream_buffers_max: 16 << 20, ..Config::lan() });
+        let mut world =
+            start(7, MS, Config { stream_buffers_max: 16 << 20, ..Config::memberlist() });
         let set_paused = |world: &mut World<Reader>, is_paused| {
             world.call(ProcessId::new(0), |ctl, reader| {
                 reader.is_slow = is_slow;

@@ -100,7 +100,7 @@ impl Cluster {
         let latency = Latency::Uniform(millisecond);
         let network = Network { latency, jitter: 5 * millisecond, ..Network::default() };
         let mut world = World::new(seed, network);
-        let spawn = |index| Spawn::numbered(index, Params::lan());
+        let spawn = |index| Spawn::numbered(index, Params::memberlist());
         let ledger = Rc::new(RefCell::new(Ledger {
             faulty: (0..faulty).map(|index| spawn(index).name).collect(),
             pairs: faulty * (members - faulty),
@@ -298,7 +298,7 @@ fn a_single_restart_excludes_nobody() {
         world.crash(id);
         // Some restarts come before the death is noticed, and some after.
         world.run_for(Duration::from_secs(1 + seed * 7 % 30));
-        world.restart(id, Params::lan(), Observer::new(ledger));
+        world.restart(id, Params::memberlist(), Observer::new(ledger));
         world.call(id, |ctl, _| ctl.call(|node, now| node.join(now, &[seed_addr])));
     });
 }

@@ -128,7 +128,7 @@ impl App for Member {
 
 /// The bench obeys lines on standard input.
 fn member(number: &str) {
-    let config = Config { rumor_mode: Mode::Matching, ..Config::lan() };
+    let config = Config { rumor_mode: Mode::Matching, ..Config::memberlist() };
     let params = Params::try_from(config).unwrap();
     let name = NodeName::new(format!("member-{number}")).unwrap();
     let options = NodeOptions::new(name, "127.0.0.1:0".parse().unwrap(), params);

@@ -62,7 +62,7 @@ impl App for Observer {
 
 #[test]
 fn a_member_that_dies_and_returns_is_counted_throughout() {
-    let params = Params::try_from(Config::lan()).unwrap();
+    let params = Params::try_from(Config::memberlist()).unwrap();
     let mut world = World::new(1, Network::default());
     let member = |index| (Spawn::numbered(index, params.clone()), Observer::default());
     let ids = world.spawn_known((0..3).map(member).collect::<Vec<_>>());

@@ -14,7 +14,7 @@ struct Members {
 
 pub(crate) fn run(mode: &str, first: &str, count: &str) -> Result {
     let rumor_mode = if mode == "storm" { Mode::Matching } else { Mode::Classic };
-    let params = Params::try_from(Config { rumor_mode, ..Config::lan() })?;
+    let params = Params::try_from(Config { rumor_mode, ..Config::memberlist() })?;
     let (first, count): (usize, usize) = (first.parse()?, count.parse()?);
     let members = Members { nodes: Vec::new(), come: 0, awaited: None };
     let (mut runtime, handle) = Runtime::new(members)?;

@@ -285,7 +285,7 @@ impl Stage {
 }
 
 fn config(plan: &Plan, mode: Mode, node: usize) -> Config {
-    let usual = Config::lan();
+    let usual = Config::memberlist();
     let ends = plan.links.as_ref().map_or(&[][..], |links| &links[node]);
     let addr = |&end: &usize| {
         let [_, high, middle, low] = u32::try_from(end + 1).unwrap_or_default().to_be_bytes();

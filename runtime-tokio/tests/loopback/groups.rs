@@ -42,7 +42,7 @@ async fn wait_for_leader(elections: &[Election]) -> (String, u64) {
 async fn a_majority_elects_one_leader_and_another_when_it_leaves() {
     let votes = Votes::new();
     let names = ["ada", "bob", "eve"];
-    let clusters = joined(&names, &Config::lan()).await;
+    let clusters = joined(&names, &Config::memberlist()).await;
     let mut elections: Vec<_> = clusters.iter().map(|cluster| votes.elect(cluster)).collect();
     let (leader, epoch) = wait_for_leader(&elections).await;
     let change = timeout(TIMEOUT, elections[0].changed()).await.expect("all are notified");
@@ -67,7 +67,8 @@ fn tasks_that_use_an_election_and_the_node_do_not_deadlock() {
     let runtime = Builder::new_multi_thread().worker_threads(4).enable_all().build().unwrap();
     let (done, ended) = mpsc::channel();
     runtime.spawn(async move {
-        let ada = start("ada", Config::local()).await;
+        let config = Config { rumor_mode: Mode::Classic, ..Config::local() };
+        let ada = start("ada", config).await;
         let election = Arc::new(ada.elect("x", ElectionMethod::highest_name()).unwrap());
         let mut tasks = JoinSet::new();
         for task in 0..8 {
@@ -96,7 +97,7 @@ fn tasks_that_use_an_election_and_the_node_do_not_deadlock() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_members_that_take_part_count() {
-    let clusters = joined(&["ada", "bob", "eve", "zoe"], &Config::lan()).await;
+    let clusters = joined(&["ada", "bob", "eve", "zoe"], &Config::memberlist()).await;
     let elect = |at: usize| clusters[at].elect("x", ElectionMethod::highest_name());
     let (ada, bob, eve) = (elect(0).unwrap(), elect(1).unwrap(), elect(2).unwrap());
     let leads = |who: &'static str| {
@@ -161,7 +162,7 @@ async fn receive(group: &Group, count: usize) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_members_of_a_group_receive_messages_in_one_order() {
-    let clusters = joined(&["ada", "bob", "eve"], &Config::lan()).await;
+    let clusters = joined(&["ada", "bob", "eve"], &Config::memberlist()).await;
     let total = Order::Total(Way::Sequencer);
     let groups: Vec<_> =
         clusters.iter().map(|cluster| cluster.group("lobby", total, 3).unwrap()).collect();

@@ -32,7 +32,7 @@ async fn a_late_member_has_all_values_after_join_and_after_opening_the_map() {
     assert_eq!(at_bob.iter().count(), 2_000);
     assert!(at_bob.iter().eq(at_ada.iter()) && at_bob.iter().is_sorted());
 
-    let eve = start("eve", Config::lan()).await;
+    let eve = start("eve", Config::memberlist()).await;
     eve.join(&[ada.local_addr()]).await.unwrap();
     assert!(eve.map("flags").await.unwrap().iter().eq(at_ada.iter()));
     assert_eq!(eve.map("other").await.unwrap().iter().count(), 0);

@@ -28,7 +28,7 @@ fn refusal(settings: serde_json::Value) -> String {
 
 #[test]
 fn settings_survive_json_toml_and_a_compact_format() {
-    for config in [Config::lan(), Config::wan(), Config::serf(), unusual()] {
+    for config in [Config::memberlist(), Config::wan(), Config::serf(), unusual()] {
         let json = serde_json::to_string(&config).unwrap();
         assert_eq!(serde_json::from_str::<Config>(&json).unwrap(), config);
         assert_eq!(toml::from_str::<Config>(&toml::to_string(&config).unwrap()).unwrap(), config);
@@ -56,12 +56,17 @@ fn missing_settings_take_their_defaults() {
         ..Config::quick()
     };
     assert_eq!(toml::from_str::<Config>(text).unwrap(), expected);
+    assert_eq!(
+        toml::from_str::<Config>("").unwrap(),
+        Config::memberlist(),
+        "files keep their mode"
+    );
     assert_eq!(from_value::<Config>(json!({ "heal_interval": null })).unwrap().heal_interval, None);
 }
 
 #[test]
 fn every_duration_is_written_as_text() {
-    let json = to_value(Config::lan()).unwrap();
+    let json = to_value(Config::memberlist()).unwrap();
     let written = ["probe_timeout", "probe_interval", "seen_for", "heal_for"].map(|key| &json[key]);
     assert_eq!(written, ["500ms", "1s", "2m", "24h"]);
     // This is how a new field would look whose form was forgotten.
@@ -88,13 +93,13 @@ fn mistakes_in_settings_are_errors_that_name_the_fix() {
 
 #[test]
 fn keys_are_not_written_and_their_loss_is_an_error() {
-    let mut config = Config::lan();
+    let mut config = Config::memberlist();
     config.keyring.install(Key::new(b"0123456789abcdef").unwrap()).unwrap();
     let mut json = to_value(&config).unwrap();
     assert!(refusal(json.clone()).contains("install the keys"));
     assert_eq!(json["keyring"], "redacted");
     json["keyring"] = json!("none");
-    assert_eq!(json, to_value(Config::lan()).unwrap(), "nothing else depends on the key");
+    assert_eq!(json, to_value(Config::memberlist()).unwrap(), "nothing else depends on the key");
     for key in [json!("0123456789abcdef"), json!(["0123456789abcdef"]), json!(123_456_789)] {
         assert!(!refusal(json!({ "keyring": key })).contains("123456789"));
     }
@@ -118,7 +123,7 @@ fn names_are_text_where_they_can_be_and_are_checked() {
 
 #[tokio::test]
 async fn a_member_shows_its_tags_and_is_restored_exactly() {
-    let ada = start("ada", Config::lan()).await;
+    let ada = start("ada", Config::memberlist()).await;
     ada.set_tags([("role", "web")]).unwrap();
     let member = ada.members().remove(0);
     let mut json = to_value(&member).unwrap();

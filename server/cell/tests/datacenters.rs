@@ -57,7 +57,7 @@ impl Server {
         let (server, port, wan) = runtime.block_on(async {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let options = serve::Options {
-                node: node(Config::lan()),
+                node: node(Config::memberlist()),
                 seeds: Vec::new(),
                 folder,
                 fsync: Fsync::Everysec,
@@ -67,7 +67,8 @@ impl Server {
                 tags: Vec::new(),
             };
             let server = serve::Server::start(options).await.unwrap();
-            let options = WanOptions { node: node(Config::wan()), seeds, peers: None };
+            let config = Config { rumor_mode: rumormill::Mode::Classic, ..Config::wan() };
+            let options = WanOptions { node: node(config), seeds, peers: None };
             let wan = Wan::start(&server, datacenter.clone(), options).await.unwrap();
             let addr = wan.pool().cluster().local_addr();
             let token = AccessToken::new(TOKEN).ok();

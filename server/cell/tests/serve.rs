@@ -11,7 +11,7 @@ use rumormill_coord::serve::{Options, Server};
 use rumormill_tokio::NodeOptions;
 
 pub(crate) fn options(name: &str, folder: PathBuf) -> Options {
-    let params = Params::try_from(Config::lan()).unwrap();
+    let params = Params::try_from(Config::memberlist()).unwrap();
     let bind = "127.0.0.1:0".parse().unwrap();
     Options {
         node: NodeOptions::new(NodeName::new(name).unwrap(), bind, params),

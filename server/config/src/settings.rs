@@ -121,11 +121,11 @@ pub fn default_compression(preset: Preset, mode: Mode) -> bool {
     preset == Preset::Thesis && core_mode(mode).gossips_as_original()
 }
 
-/// Core configuration of a preset.
+/// Core configuration of a preset, with memberlist's classic gossip. [`Settings::mode`] replaces that mode.
 #[must_use]
 pub fn preset_config(preset: Preset) -> Config {
-    match preset {
-        Preset::Lan => Config::lan(),
+    let timings = match preset {
+        Preset::Lan => Config::memberlist(),
         Preset::Wan => Config::wan(),
         // Experiments measure memberlist's own value. Nodes do not depend on it, because they default to mode matching.
         Preset::Local => Config { rumor_retransmit_mult: 2, ..Config::local() },
@@ -155,7 +155,8 @@ pub fn preset_config(preset: Preset) -> Config {
             stagger: Stagger::Start,
             ..Config::local()
         },
-    }
+    };
+    Config { rumor_mode: rumormill::Mode::Classic, ..timings }
 }
 
 /// Restores memberlist's retransmissions of membership updates and its push/pulls, in the presets that lack them.

@@ -179,9 +179,9 @@ mod tests {
     fn defaults_are_those_of_the_core() {
         let (settings, file, hints) = WireOptions::default().grant().unwrap();
         assert_eq!((file, hints), (None, Vec::new()));
-        let mut config = Config::lan();
+        let mut config = Config::memberlist();
         settings.apply(&mut config);
-        assert_eq!(config, Config::lan());
+        assert_eq!(config, Config::memberlist());
         assert_eq!(settings, WireSettings::default());
     }
 

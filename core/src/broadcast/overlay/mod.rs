@@ -351,7 +351,7 @@ mod tests {
     use crate::config::Config;
 
     fn overlay() -> Overlay {
-        Overlay::new(&Params::try_from(Config::lan()).unwrap())
+        Overlay::new(&Params::try_from(Config::memberlist()).unwrap())
     }
 
     fn addr(port: u16) -> Option<SocketAddr> {

@@ -81,7 +81,7 @@ pub(super) struct Simulation<'a> {
 impl<'a> Simulation<'a> {
     pub(super) fn start(spec: &'a RunSpec<'a>) -> Result<Self, RunFailure> {
         let testbed = spec.testbed;
-        let spawn = |index| Spawn::numbered(index, Params::lan());
+        let spawn = |index| Spawn::numbered(index, Params::memberlist());
         let addrs: Vec<SocketAddr> = (0..testbed.nodes()).map(|index| spawn(index).addr).collect();
         let mut spawns = Vec::new();
         for index in 0..testbed.nodes() {

@@ -129,7 +129,7 @@ fn network(latency: Duration, loss: Ratio) -> Network {
 impl CandidateCluster {
     pub(super) fn new(seed: u64, members: usize, algorithm: &Algorithm, expected: usize) -> Self {
         // Matches the interval at which kv-demo's nodes merge separated clusters.
-        let config = Config { heal_interval: Some(Duration::from_secs(3)), ..Config::lan() };
+        let config = Config { heal_interval: Some(Duration::from_secs(3)), ..Config::memberlist() };
         let params = Params::try_from(config).expect("a preset fits together");
         let mut rng = Chance::child(seed, Part::Workload);
         let mut world = World::new(seed, network(FAST, Ratio::ZERO));

@@ -111,7 +111,7 @@ pub(super) struct Group {
 impl Group {
     /// Creates members that know each other, and waits until they have settled.
     pub(super) fn new(seed: u64, members: usize, order: Order, loss: Ratio) -> Self {
-        let config = Config { rumor_mode: Mode::Matching, ..Config::lan() };
+        let config = Config { rumor_mode: Mode::Matching, ..Config::memberlist() };
         let params = Params::try_from(config).expect("a preset fits together");
         let mut rng = Chance::child(seed, Part::Workload);
         let latency = Latency::Uniform(DELAY);

@@ -265,7 +265,7 @@ impl Hosted {
 
 fn params(mode: Mode, index: usize) -> Params {
     let links = [(index + 1) % NODES, (index + NODES - 1) % NODES];
-    let plain = Params::try_from(Config::lan()).unwrap();
+    let plain = Params::try_from(Config::memberlist()).unwrap();
     let mut settings = Settings::new(Preset::Lan, mode, Overrides::default());
     settings.neighbors =
         links.iter().map(|&end| Spawn::numbered(end, plain.clone()).addr).collect();

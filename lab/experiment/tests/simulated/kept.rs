@@ -282,7 +282,10 @@ impl Cluster {
 }
 
 fn params() -> Params {
-    let config =
-        Config { push_pull_interval: Some(SECOND), join_retry_max: 2 * SECOND, ..Config::lan() };
+    let config = Config {
+        push_pull_interval: Some(SECOND),
+        join_retry_max: 2 * SECOND,
+        ..Config::memberlist()
+    };
     Params::try_from(config).unwrap()
 }

@@ -19,8 +19,8 @@ const CHANNEL: Channel = Channel(1);
 /// The rows of the table that are ours.
 pub fn configs() -> Vec<(&'static str, Config)> {
     vec![
-        ("classic", Config { rumor_mode: Mode::Classic, ..Config::lan() }),
-        ("matching", Config { rumor_mode: Mode::Matching, ..Config::lan() }),
+        ("classic", Config { rumor_mode: Mode::Classic, ..Config::memberlist() }),
+        ("matching", Config { rumor_mode: Mode::Matching, ..Config::memberlist() }),
     ]
 }
 

@@ -181,8 +181,9 @@ impl Subject for Broadcasts {
                 // The links form a ring, so with four members a broadcast needs two hops.
                 let mut neighbors = vec![1, members - 1];
                 neighbors.dedup();
-                let addr_at =
-                    |step| Spawn::numbered((member.index() + step) % members, Params::lan()).addr;
+                let addr_at = |step| {
+                    Spawn::numbered((member.index() + step) % members, Params::memberlist()).addr
+                };
                 config.neighbors = neighbors.into_iter().map(addr_at).collect();
                 config.payload_cache_bytes_max = TREE_CACHE_BYTES;
             }

@@ -149,7 +149,7 @@ impl Subject for DirectMessages {
     }
 
     fn params(&self, _: ProcessId, _: usize) -> Params {
-        Params::try_from(Config { stream_timeout: STREAM_TIMEOUT, ..Config::lan() })
+        Params::try_from(Config { stream_timeout: STREAM_TIMEOUT, ..Config::memberlist() })
             .expect("the settings are valid")
     }
 

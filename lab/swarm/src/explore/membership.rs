@@ -1,4 +1,4 @@
-//! The subject *membership*: an idle cluster with the settings of [`Params::lan`] must make no false accusation, and
+//! The subject *membership*: an idle cluster with the settings of [`Params::memberlist`] must make no false accusation, and
 //! must agree on who is alive once the faults have ended.
 
 use core::time::Duration;
@@ -32,7 +32,7 @@ const TIMING: Timing = Timing {
 /// may misjudge it.
 const SICK_AFTER: usize = 2;
 
-/// The shortest suspicion that [`Params::lan`] allows.
+/// The shortest suspicion that [`Params::memberlist`] allows.
 const SUSPICION_MIN: Duration = Duration::from_secs(4);
 
 #[derive(Debug, Default)]
@@ -77,7 +77,7 @@ impl Subject for Membership {
     }
 
     fn params(&self, _: ProcessId, _: usize) -> Params {
-        Params::lan()
+        Params::memberlist()
     }
 
     fn on_event(

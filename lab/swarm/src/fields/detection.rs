@@ -26,7 +26,7 @@ pub(super) const STARVED: Field = Field {
     measure: "healthy members told dead in 5 minutes",
     run: |seed| {
         // TCP pings would succeed here, but a process that is starved of CPU would not answer them either.
-        let config = Config { stream_pings: false, ..Config::lan() };
+        let config = Config { stream_pings: false, ..Config::memberlist() };
         let (suspected, ours) = starved(seed, &config);
         let (_, theirs) = starved(seed, &plain_swim(Config { advertise: false, ..config }));
         Verdict {
@@ -73,8 +73,8 @@ pub(super) const SMALL_CLUSTER: Field = Field {
     story: "2, 3 and 4 nodes lose a fifth of all datagrams; nobody is there to confirm a suspicion",
     measure: "members told dead in 6 hours",
     run: |seed| {
-        let (unanswered, ours) = small_clusters(seed, &Config::lan());
-        let silent = Config { stream_pings: false, advertise: false, ..Config::lan() };
+        let (unanswered, ours) = small_clusters(seed, &Config::memberlist());
+        let silent = Config { stream_pings: false, advertise: false, ..Config::memberlist() };
         let (suspected, theirs) = small_clusters(seed, &silent);
         Verdict {
             arose: ("probes without an ack, suspicions", unanswered.min(suspected)),
@@ -114,8 +114,8 @@ pub(super) const ONE_WAY: Field = Field {
     story: "one of 16 nodes is heard by all and hears nobody: it accuses everybody",
     measure: "datagrams of the others, in % of before",
     run: |seed| {
-        let (accused, ours) = one_way(seed, &Config::lan());
-        let (_, theirs) = one_way(seed, &plain_swim(Config::lan()));
+        let (accused, ours) = one_way(seed, &Config::memberlist());
+        let (_, theirs) = one_way(seed, &plain_swim(Config::memberlist()));
         Verdict {
             arose: ("accusations", accused),
             with: DEFAULTS,
@@ -183,7 +183,7 @@ const SLEEPER_ID: usize = 7;
 
 /// Returns a cluster in which the node `SLEEPER_ID` suspects an unreachable member.
 fn suspicious(seed: u64) -> World<Recorder> {
-    let mut world: World<Recorder> = cluster(seed, 8, &Config::lan());
+    let mut world: World<Recorder> = cluster(seed, 8, &Config::memberlist());
     part(&mut world, &[0], &[1, 2, 3, 4, 5, 6, SLEEPER_ID], Link::Cut);
     let suspects = |world: &World<Recorder>| believes(world) == Some(MemberState::Suspect);
     assert!(time_until(&mut world, 60 * SECOND, suspects).is_some(), "whoever is cut off");
@@ -229,8 +229,9 @@ pub(super) const STREAMS_DOWN: Field = Field {
     story: "datagrams pass, streams do not: members stay alive and nobody can exchange state",
     measure: "nodes that cannot say to whom no stream gets, and members told dead, after 90 s",
     run: |seed| {
-        let (holes, ours) = streams_down(seed, &Config::lan());
-        let (_, theirs) = streams_down(seed, &Config { stream_pings: false, ..Config::lan() });
+        let (holes, ours) = streams_down(seed, &Config::memberlist());
+        let (_, theirs) =
+            streams_down(seed, &Config { stream_pings: false, ..Config::memberlist() });
         Verdict {
             arose: ("streams that carried nothing", holes),
             with: DEFAULTS,

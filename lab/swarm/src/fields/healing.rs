@@ -21,8 +21,8 @@ pub(super) const PARTITION: Field = Field {
     story: "3 of 8 nodes are cut off for two minutes; both sides believe each other dead, and gossip no more to the dead",
     measure: "until all see all again",
     run: |seed| {
-        let (dead, ours) = partition(seed, &Config::lan());
-        let (_, theirs) = partition(seed, &Config { heal_interval: None, ..Config::lan() });
+        let (dead, ours) = partition(seed, &Config::memberlist());
+        let (_, theirs) = partition(seed, &Config { heal_interval: None, ..Config::memberlist() });
         Verdict {
             arose: ("deaths told", dead),
             with: DEFAULTS,
@@ -51,7 +51,7 @@ pub(super) const MASS_RESTART: Field = Field {
     run: |seed| {
         // Disable healing, because its attempts to contact dead members would also trigger their refutations.
         let config =
-            Config { push_pull_interval: Some(RARE), heal_interval: None, ..Config::lan() };
+            Config { push_pull_interval: Some(RARE), heal_interval: None, ..Config::memberlist() };
         let (dead, ours) = mass_restart(seed, &config);
         Verdict {
             arose: ("deaths told", dead),
@@ -72,9 +72,9 @@ const RARE: Duration = Duration::from_secs(270);
 fn mass_restart(seed: u64, config: &Config) -> (u64, Figure) {
     let spawn = |index| Spawn {
         clock: Clock::new(CALENDAR, 0),
-        ..Spawn::numbered(index, params(Config::lan()))
+        ..Spawn::numbered(index, params(Config::memberlist()))
     };
-    let mut world: World<Recorder> = cluster_of(seed, 16, &Config::lan(), spawn);
+    let mut world: World<Recorder> = cluster_of(seed, 16, &Config::memberlist(), spawn);
     reconfigure(&mut world, config);
     for process in (8..16).map(id) {
         world.crash(process);
@@ -104,8 +104,8 @@ pub(super) const REVIVAL: Field = Field {
             that node comes back, joins as if it had never been in, and still tells of it",
     measure: "nodes told that it is back",
     run: |seed| {
-        let short = Config { remember_dead: Duration::ZERO, ..Config::lan() };
-        let (known, ours) = revival(seed, &Config::lan());
+        let short = Config { remember_dead: Duration::ZERO, ..Config::memberlist() };
+        let (known, ours) = revival(seed, &Config::memberlist());
         let (_, theirs) = revival(seed, &short);
         Verdict {
             arose: ("nodes that still knew it", known),
@@ -148,8 +148,9 @@ pub(super) const MOVED: Field = Field {
     story: "a node dies and starts under its name at another address when all know that it died",
     measure: "until all see it there",
     run: |seed| {
-        let (_, ours) = moved(seed, &Config::lan());
-        let (conflicts, theirs) = moved(seed, &Config { reclaim_after: None, ..Config::lan() });
+        let (_, ours) = moved(seed, &Config::memberlist());
+        let (conflicts, theirs) =
+            moved(seed, &Config { reclaim_after: None, ..Config::memberlist() });
         Verdict {
             arose: ("conflicts as reported", conflicts),
             with: DEFAULTS,

@@ -38,8 +38,8 @@ type Joining = fn(&mut World<Recorder>, ProcessId, &[ProcessId]);
 
 fn dead_seeds(seed: u64, joining: Joining) -> (u64, Figure) {
     let (members, dead) = (3, 15);
-    let mut world: World<Recorder> = cluster(seed, members, &Config::lan());
-    let spawn = |index| Spawn::numbered(index, params(Config::lan()));
+    let mut world: World<Recorder> = cluster(seed, members, &Config::memberlist());
+    let spawn = |index| Spawn::numbered(index, params(Config::memberlist()));
     let gone: Vec<_> = (members..members + dead).map(id).collect();
     for &process in &gone {
         world.spawn(spawn(process.index()), Recorder::default());
@@ -89,9 +89,13 @@ pub(super) const SEED_RUSH: Field = Field {
             it takes, and refuses the rest",
     measure: "until all see all",
     run: |seed| {
-        let (refused, ours) = seed_rush(seed, &Config::lan());
-        let once =
-            Config { join_retry: HOUR, join_retry_max: HOUR, heal_interval: None, ..Config::lan() };
+        let (refused, ours) = seed_rush(seed, &Config::memberlist());
+        let once = Config {
+            join_retry: HOUR,
+            join_retry_max: HOUR,
+            heal_interval: None,
+            ..Config::memberlist()
+        };
         let (_, theirs) = seed_rush(seed, &once);
         Verdict {
             arose: ("calls refused by the seed", refused),
@@ -127,10 +131,10 @@ pub(super) const REFUSED_JOIN: Field = Field {
             others of itself",
     measure: "who takes it in, or is taken in by it",
     run: |seed| {
-        let strict = Config { ask_merges: true, ..Config::lan() };
+        let strict = Config { ask_merges: true, ..Config::memberlist() };
         let ours = refused_join(seed, &strict);
         assert!(ours.waits, "the refused node knows that it has not joined");
-        let late = Config { ask_joins: true, ..Config::lan() };
+        let late = Config { ask_joins: true, ..Config::memberlist() };
         let theirs = refused_join(seed, &late);
         Verdict {
             arose: ("refusals", ours.refused.min(theirs.refused)),
@@ -154,13 +158,14 @@ struct RefusedJoin {
 }
 
 fn refused_join(seed: u64, config: &Config) -> RefusedJoin {
-    let mut world: World<Recorder> = cluster(seed, 3, &Config::lan());
+    let mut world: World<Recorder> = cluster(seed, 3, &Config::memberlist());
     let members: Vec<_> = world.ids().collect();
     for &process in &members {
         world.call(process, |_, app| app.policy = Some(Answer::Refuse));
     }
     reconfigure(&mut world, config);
-    let stranger = world.spawn(Spawn::numbered(3, params(Config::lan())), Recorder::default());
+    let stranger =
+        world.spawn(Spawn::numbered(3, params(Config::memberlist())), Recorder::default());
     join(&mut world, stranger, id(0));
     world.run_for(60 * SECOND);
     let mut taken_in = members.iter().filter(|&&member| sees(&world, member, stranger)).count();

@@ -36,7 +36,7 @@ pub(super) const CHURN: Field = Field {
 
 fn churn(seed: u64) -> (u64, Figure) {
     let (nodes, broadcasts) = (32, 40);
-    let mut world: World<Recorder> = cluster(seed, nodes, &Config::lan());
+    let mut world: World<Recorder> = cluster(seed, nodes, &Config::memberlist());
     let mut rng = Chance::child(seed, Part::Workload);
     let mut waiting = 0;
     for number in 0..broadcasts {
@@ -78,8 +78,9 @@ pub(super) const MISSED: Field = Field {
     story: "rumours end by themselves, and on a lossy network some node never hears one",
     measure: "deliveries missing a minute later",
     run: |seed| {
-        let (lost, ours) = missed(seed, &Config::lan());
-        let (_, theirs) = missed(seed, &Config { push_pull_interval: None, ..Config::lan() });
+        let (lost, ours) = missed(seed, &Config::memberlist());
+        let (_, theirs) =
+            missed(seed, &Config { push_pull_interval: None, ..Config::memberlist() });
         Verdict {
             arose: ("datagrams lost", lost),
             with: "what was heard rides in push/pulls",
@@ -95,7 +96,7 @@ pub(super) const MISSED: Field = Field {
 
 fn missed(seed: u64, config: &Config) -> (u64, Figure) {
     let (nodes, broadcasts) = (32, 200);
-    let mut world: World<Recorder> = cluster(seed, nodes, &Config::lan());
+    let mut world: World<Recorder> = cluster(seed, nodes, &Config::memberlist());
     reconfigure(&mut world, config);
     for process in world.ids() {
         world.call(process, |_, app| app.sends_state = true);
@@ -135,7 +136,8 @@ pub(super) const STORM: Field = Field {
 
 fn storm(seed: u64, mode: Mode) -> (u64, Figure) {
     // Limit the queue, because in `ThesisClassic` it never drains and would grow without bound.
-    let config = Config { rumor_mode: mode, rumor_queue_bytes_max: 1 << 16, ..Config::lan() };
+    let config =
+        Config { rumor_mode: mode, rumor_queue_bytes_max: 1 << 16, ..Config::memberlist() };
     let mut world: World<Recorder> = cluster(seed, 8, &config);
     for index in 8..24 {
         let process =
@@ -182,7 +184,7 @@ pub(super) const LEAVERS: Field = Field {
 
 fn leavers(seed: u64, waits: bool) -> (u64, Figure) {
     let (nodes, staying) = (48, 16);
-    let mut world: World<Recorder> = cluster(seed, nodes, &Config::lan());
+    let mut world: World<Recorder> = cluster(seed, nodes, &Config::memberlist());
     let leavers = names(&world, staying..nodes);
     let mut said = 0;
     for index in staying..nodes {
@@ -304,7 +306,7 @@ fn zombie(seed: u64, sends_floor: bool) -> (u64, Figure) {
     const DELETED: u64 = 1;
     const KEPT: u64 = 2;
     let nodes = 6;
-    let mut world: World<Store> = cluster(seed, nodes, &Config::lan());
+    let mut world: World<Store> = cluster(seed, nodes, &Config::memberlist());
     for process in world.ids() {
         world.call(process, |_, app| app.sends_floor = sends_floor);
     }

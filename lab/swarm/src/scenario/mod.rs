@@ -271,7 +271,7 @@ impl Scenario {
 
     /// Returns a node's configuration. Push/pulls happen at least once a second, so that a scenario heals quickly.
     fn config(&self, index: usize) -> Config {
-        let mut config = Config::lan();
+        let mut config = Config::memberlist();
         config.rumor_mode = self.mode;
         config.rumor_piggyback = self.piggyback;
         config.push_pull_interval = Some(Duration::from_secs(1));
@@ -379,7 +379,7 @@ const fn group_size(nodes: usize) -> usize {
 }
 
 fn numbered(index: usize) -> Spawn {
-    let params = Params::try_from(Config::lan()).expect("a preset is valid");
+    let params = Params::try_from(Config::memberlist()).expect("a preset is valid");
     Spawn::numbered(index, params)
 }
 

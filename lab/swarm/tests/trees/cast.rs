@@ -196,7 +196,7 @@ pub(crate) fn id(index: usize) -> ProcessId {
 }
 
 pub(crate) fn addr(index: usize) -> SocketAddr {
-    Spawn::numbered(index, Params::try_from(Config::lan()).unwrap()).addr
+    Spawn::numbered(index, Params::try_from(Config::memberlist()).unwrap()).addr
 }
 
 /// Round trips that differ: within a rack 5 ms at most, between racks 20 to 30 ms.
@@ -236,7 +236,7 @@ impl Cast {
                 let mut config = Config {
                     rumor_mode: Mode::Matching,
                     neighbors: neighbors.iter().copied().map(addr).collect(),
-                    ..Config::lan()
+                    ..Config::memberlist()
                 };
                 change(index, &mut config);
                 Params::try_from(config).unwrap()

@@ -110,7 +110,7 @@ impl Cluster {
                 coordinates: route == Route::Relays
                     || !neighbors.is_empty()
                     || index + 1 < graph.len(),
-                ..Config::lan()
+                ..Config::memberlist()
             };
             (Spawn::numbered(index, Params::try_from(config).unwrap()), Silent)
         });

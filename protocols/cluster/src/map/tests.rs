@@ -94,7 +94,7 @@ fn entries(world: &World<Member>, id: ProcessId) -> BTreeMap<String, Bytes> {
 #[test]
 fn the_last_writes_reach_early_and_late_members_although_datagrams_are_lost() {
     for seed in 0..6 {
-        let params = if seed % 2 == 0 { Params::quick() } else { Params::lan() };
+        let params = if seed % 2 == 0 { Params::quick() } else { Params::memberlist() };
         let latency = Latency::Uniform(Duration::from_millis(5));
         let network = Network { latency, loss: Ratio::percent(20), ..Network::default() };
         let mut world = World::new(seed, network);

@@ -90,7 +90,7 @@ impl Cluster {
         network: Network,
         drift: i32,
     ) -> Self {
-        let config = Config { heal_interval: Some(Duration::from_secs(3)), ..Config::lan() };
+        let config = Config { heal_interval: Some(Duration::from_secs(3)), ..Config::memberlist() };
         let params = Params::try_from(config).unwrap();
         let mut rng = Chance::child(seed, Part::Workload);
         let members: Vec<_> = (0..count)

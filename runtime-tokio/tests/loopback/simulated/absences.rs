@@ -54,7 +54,8 @@ fn a_request_after_a_partition_does_not_wait_for_the_backoff_of_tcp() {
     simulate(0..4, async |sim| {
         let start = async |name| {
             let mut options = NodeOptions::quick(name, "0.0.0.0:7946").unwrap();
-            options.params = Params::try_from(Config::wan()).unwrap();
+            let config = Config { rumor_mode: rumormill::Mode::Classic, ..Config::wan() };
+            options.params = Params::try_from(config).unwrap();
             Cluster::start(options).await.unwrap()
         };
         let [ada, bob] = [start("ada").await, start("bob").await];

@@ -138,7 +138,7 @@ fn gossip_brings_nearly_all_of_a_burst_and_nothing_twice() {
         let mut members = Vec::new();
         for host in HOSTS {
             let mut options = NodeOptions::quick(host, "0.0.0.0:7946")?;
-            options.params = rumormill::Params::lan();
+            options.params = rumormill::Params::memberlist();
             members.push(Cluster::start(options).await?);
             members.last().unwrap().join_hosts(["ada:7946"]).await?;
         }

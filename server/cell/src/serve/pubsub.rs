@@ -195,7 +195,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let (name, bind) = (NodeName::new("a").unwrap(), "127.0.0.1:0".parse().unwrap());
         let options = Options {
-            node: NodeOptions::new(name, bind, Params::try_from(Config::lan()).unwrap()),
+            node: NodeOptions::new(name, bind, Params::try_from(Config::memberlist()).unwrap()),
             seeds: Vec::new(),
             folder: folder.path().join("a"),
             fsync: Fsync::Always,

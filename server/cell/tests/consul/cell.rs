@@ -136,7 +136,7 @@ impl Cell {
         let (server, port) = runtime.block_on(async {
             let bind = "127.0.0.1:0".parse().unwrap();
             let listener = TcpListener::bind(bind).await.unwrap();
-            let params = Params::try_from(Config::lan()).unwrap();
+            let params = Params::try_from(Config::memberlist()).unwrap();
             let options = serve::Options {
                 node: NodeOptions::new(NodeName::new(name).unwrap(), bind, params),
                 seeds: seeds.to_vec(),

@@ -47,7 +47,7 @@ pub(super) fn retransmit(text: &str) -> Result<u32, String> {
 /// Parses a number and checks it against the core's limits for the parameter that `set` assigns.
 fn knob(text: &str, set: impl Fn(&mut Config, u32)) -> Result<u32, String> {
     let number = text.trim().parse().map_err(|_| "write a whole number, such as 4".to_owned())?;
-    let mut config = Config::lan();
+    let mut config = Config::memberlist();
     set(&mut config, number);
     match Params::try_from(config) {
         Err(ConfigError::OutOfRange { min, max, .. }) => Err(format!("use {min} to {max}")),

@@ -365,8 +365,12 @@ mod tests {
             incarnation: Incarnation(1),
             boot_epoch: BootEpoch(1),
         };
-        let node =
-            Node::new(Instant::ZERO, identity, Params::try_from(Config::lan()).unwrap(), [7; 32]);
+        let node = Node::new(
+            Instant::ZERO,
+            identity,
+            Params::try_from(Config::memberlist()).unwrap(),
+            [7; 32],
+        );
         for second in 0..=seconds {
             address_book.update(&node, Instant::ZERO + Duration::from_secs(second));
         }

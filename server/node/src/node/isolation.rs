@@ -79,7 +79,7 @@ mod tests {
         let addr = "127.0.0.1:7946".parse().unwrap();
         let identity =
             Identity { name, addr, incarnation: Incarnation(1), boot_epoch: BootEpoch(1) };
-        let params = Params::try_from(Config::lan()).unwrap();
+        let params = Params::try_from(Config::memberlist()).unwrap();
         let mut node = Node::new(Instant::ZERO, identity, params, [0; 32]);
         let mut isolation = Isolation::default();
         isolation.update(&node, [&lost].into_iter());

@@ -94,7 +94,7 @@ mod tests {
             incarnation,
             boot_epoch: BootEpoch(1),
         };
-        let params = Params::try_from(Config::lan()).unwrap();
+        let params = Params::try_from(Config::memberlist()).unwrap();
         let mut node = Node::new(Instant::ZERO, identity, params, [7; 32]);
         let (name, addr, versions) = (&b"b"[..], &[10, 0, 0, 2][..], &[1, 5, 2, 0, 0, 0][..]);
         let alive = Alive {

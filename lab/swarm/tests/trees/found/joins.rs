@@ -51,7 +51,7 @@ impl Crowd {
     fn join(&mut self, indices: Range<usize>) {
         for index in indices.clone() {
             let coordinates = self.all_relay || index != 1;
-            let config = Config { rumor_mode: Mode::Matching, coordinates, ..Config::lan() };
+            let config = Config { rumor_mode: Mode::Matching, coordinates, ..Config::memberlist() };
             let params = Params::try_from(config).unwrap();
             self.world.spawn(Spawn::numbered(index, params), Ear::default());
         }

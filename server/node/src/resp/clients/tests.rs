@@ -82,7 +82,8 @@ impl Fixture {
             is_loading: false,
         };
         let options = NodeOptions::quick("a", "127.0.0.1:0").unwrap();
-        let options = options.configure(|config| *config = rumormill::Config::lan()).unwrap();
+        let options =
+            options.configure(|config| *config = rumormill::Config::memberlist()).unwrap();
         Self { runtime: Runtime::with_node(options, app).unwrap().0, addr }
     }
 

@@ -57,7 +57,7 @@ impl Fixture {
             incarnation: Incarnation(1),
             boot_epoch: BootEpoch(1),
         };
-        let params = Params::try_from(Config::lan()).unwrap();
+        let params = Params::try_from(Config::memberlist()).unwrap();
         let origin = Origin { name: name.as_bytes().into(), generation: 1 };
         let password = password.map(|text| Password::new(text.as_bytes()));
         let mut shared = SharedState { password, ..SharedState::default() };
