@@ -17,7 +17,7 @@
 //!
 //! let network = Network { latency: Latency::Uniform(Duration::from_millis(1)), ..Network::default() };
 //! let mut world = World::new(7, network);
-//! let params = Params::try_from(Config::memberlist())?;
+//! let params = Params::try_from(Config::lan())?;
 //! let a = world.spawn(Spawn::numbered(0, params.clone()), Silent);
 //! let b = world.spawn(Spawn::numbered(1, params), Silent);
 //! let seed = world.addr(a);

@@ -5,4 +5,5 @@
 mod faults;
 mod known;
 mod paths;
+mod presets;
 mod world;

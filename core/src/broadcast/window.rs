@@ -7,6 +7,9 @@
 //!   silent neighbour.
 //! - **With gossip**, a rumour is outstanding while it is queued. The window is what a few seconds of ticks can send.
 //!
+//! In mode `matching`, [`wait_for_gossip_members`](crate::Config::wait_for_gossip_members) applies the window of gossip in
+//! addition, to the rumours that must also reach a member which runs mode `classic` or memberlist.
+//!
 //! Rumours of other origins do not count, so a member that ignores backpressure cannot stop this node's writers. Every
 //! rumour leaves the window after a limited time, so a writer never waits forever.
 
@@ -16,6 +19,7 @@ use super::Broadcast;
 use super::rumor::{Rumor, ShortId};
 use super::strategy::Strategy;
 use crate::context::Context;
+use crate::identity::Channel;
 use crate::membership::Membership;
 
 /// The window on a tree is the size of the payload cache divided by this, and a rumour stays in it for at most the
@@ -35,11 +39,14 @@ pub(super) struct Window {
     unconfirmed: Vec<(ShortId, usize)>,
     bytes: usize,
     bytes_max: usize,
+    /// Bytes of the rumours for members that only gossip reaches, and their limit, in mode `matching`.
+    gossiped: usize,
+    gossiped_max: usize,
 }
 
 impl Window {
     pub(super) const fn is_full(&self) -> bool {
-        self.bytes > self.bytes_max
+        self.bytes > self.bytes_max || self.gossiped > self.gossiped_max
     }
 }
 
@@ -55,9 +62,17 @@ impl Broadcast {
         let params = &cx.params;
         // Without gossip ticks, nothing would open the window again.
         let is_exempt = params.gossip_interval.is_none() || params.mode().gossips_as_original;
+        if is_exempt || membership.table().live() < 2 {
+            return;
+        }
+        if self.waits_for_gossip_members(cx, membership, rumor.channel) {
+            self.window.gossiped_max = self.gossip_window(cx, membership);
+            // The bound keeps a writer that ignores backpressure from closing the window for longer than its queue lasts.
+            self.window.gossiped =
+                (self.window.gossiped + rumor.message_len()).min(2 * self.window.gossiped_max);
+        }
         // Counting stops at twice the window, which bounds the list for a writer that ignores backpressure.
-        let is_overrun = self.window.bytes / 2 > self.window.bytes_max;
-        if is_exempt || membership.table().live() < 2 || is_overrun {
+        if self.window.bytes / 2 > self.window.bytes_max {
             return;
         }
         match strategy {
@@ -68,17 +83,52 @@ impl Broadcast {
                 self.window.bytes_max = params.payload_cache_bytes_max / CACHE_SHARE as usize;
             }
             Strategy::Random | Strategy::Neighbors => {
-                let capacity = TICKS * params.gossip_fanout * params.packet_size_max();
-                let copies = self.rumor_limit(cx, membership).max(1) as usize;
                 self.window.bytes += rumor.message_len();
-                self.window.bytes_max = (capacity / copies).min(params.rumor_queue_bytes_max / 2);
+                self.window.bytes_max = self.gossip_window(cx, membership);
             }
             Strategy::Flood | Strategy::Relay => {}
         }
     }
 
+    /// Returns the bytes of rumours of which classic gossip sends all copies in [`TICKS`] ticks.
+    fn gossip_window(&self, cx: &Context, membership: &Membership) -> usize {
+        let capacity = TICKS * cx.params.gossip_fanout * cx.params.packet_size_max();
+        let copies = self.rumor_limit(cx, membership).max(1) as usize;
+        (capacity / copies).min(cx.params.rumor_queue_bytes_max / 2)
+    }
+
+    /// Returns whether this node's rumours on a channel must keep to the pace of gossip, although it runs mode `matching`.
+    fn waits_for_gossip_members(
+        &self,
+        cx: &Context,
+        membership: &Membership,
+        channel: Channel,
+    ) -> bool {
+        let has_plain_recipient =
+            channel == Channel::BARE && membership.table().summary().plain > 0;
+        cx.params.wait_for_gossip_members
+            && cx.params.has_overlay()
+            && (has_plain_recipient || !self.overlay.unlinked.is_empty())
+    }
+
+    /// Releases one tick's share of the rumours for members that only gossip reaches.
+    fn release_gossiped(&mut self, cx: &Context, membership: &Membership) {
+        self.window.gossiped = if self.waits_for_gossip_members(cx, membership, Channel::BARE) {
+            // Other members send most of the copies, and this node cannot see their queues, so it assumes the pace of
+            // classic gossip. Its own queue may be slower still, because a tick sends one datagram to a member at most.
+            let paced =
+                self.window.gossiped.saturating_sub(self.window.gossiped_max.div_ceil(TICKS));
+            paced.max(self.rumors.bytes_waiting_from(cx, &membership.me().name))
+        } else {
+            0
+        };
+    }
+
     /// Removes the rumours that are no longer outstanding. Call this at each gossip tick.
     pub(super) fn advance_window(&mut self, cx: &Context, membership: &Membership) {
+        if self.window.gossiped > 0 {
+            self.release_gossiped(cx, membership);
+        }
         if membership.table().live() < 2 {
             self.window = Window::default();
         } else if cx.params.has_trees() {

@@ -156,7 +156,8 @@ pub fn preset_config(preset: Preset) -> Config {
             ..Config::local()
         },
     };
-    Config { rumor_mode: rumormill::Mode::Classic, ..timings }
+    // A single node in mode classic must not slow the writers of all others, and published messages reach it over TCP.
+    Config { rumor_mode: rumormill::Mode::Classic, wait_for_gossip_members: false, ..timings }
 }
 
 /// Restores memberlist's retransmissions of membership updates and its push/pulls, in the presets that lack them.
@@ -239,6 +240,13 @@ mod tests {
             for mode in Mode::ALL {
                 assert!(Settings { mode, ..settings(preset) }.params().is_ok(), "{preset} {mode}");
             }
+        }
+    }
+
+    #[test]
+    fn no_preset_makes_a_node_wait_for_members_that_gossip() {
+        for preset in Preset::ALL {
+            assert!(!settings(preset).config().wait_for_gossip_members, "{preset}");
         }
     }
 

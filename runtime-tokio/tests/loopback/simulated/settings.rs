@@ -15,7 +15,8 @@ fn builder(name: &str) -> NodeOptionsBuilder {
 fn the_builder_starts_from_quick_and_a_wan_changes_only_the_timings() {
     assert_eq!(builder("ada").build().unwrap().params, Params::quick());
     let options = builder("ada").label("red").wan().build().unwrap();
-    let expected = Config { rumor_mode: Mode::Matching, label: b"red".to_vec(), ..Config::wan() };
+    let expected =
+        Config { wait_for_gossip_members: false, label: b"red".to_vec(), ..Config::wan() };
     assert_eq!(*options.params, expected);
 }
 
