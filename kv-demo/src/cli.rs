@@ -11,6 +11,7 @@ mod dns;
 mod environment;
 mod follow_paths;
 mod gossip_addr;
+mod gossip_mode;
 mod help;
 mod import;
 mod incomplete_start;

@@ -47,6 +47,7 @@ pub(super) fn check(
 }
 
 /// Names the setting that has selected another mode than `matching`, be it directly or by changing the default.
+/// Other settings than the profile change the default only beside an INI file.
 fn blame_mode(server: &ServerArgs, settings: &Settings, is_mode_given: bool) -> Obstacle {
     let Overrides { dedup, retransmit_mult, .. } = settings.overrides;
     let (flag, key) = match settings.preset {
@@ -137,9 +138,6 @@ mod tests {
             ("--mode classic", "--mode selects mode classic: set --mode matching"),
             ("--mode thesis-matching", "--mode selects mode thesis-matching: set --mode matching"),
             ("--profile thesis", "--profile selects mode classic: set --mode matching"),
-            ("--retransmit 3", "--retransmit selects mode classic: remove --retransmit"),
-            ("--dedup on", "--dedup selects mode classic: remove --dedup"),
-            ("--piggyback off", "--piggyback selects mode classic: remove --piggyback"),
             ("--neighbor 127.0.0.2", "--neighbor already decide the paths: add --overlay auto"),
             ("--overlay static", "--overlay turns off: set --overlay auto"),
             ("--prune off", "--prune turns off: set --prune on"),

@@ -86,6 +86,11 @@ impl ServerArgs {
         self.sources.get(long).cloned().unwrap_or_else(|| SettingName::Key(key.replace('-', "_")))
     }
 
+    /// Returns whether the configuration file is an INI file of the thesis' program.
+    pub(super) fn has_ini_file(&self) -> bool {
+        self.file.as_ref().is_some_and(|file| file.is_ini)
+    }
+
     /// Formats the given flags as the table `[defaults]`.
     pub(super) fn given_as_table(&self) -> String {
         let keys: String = self.given.iter().map(|key| format!("{key}\n")).collect();

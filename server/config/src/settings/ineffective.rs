@@ -119,13 +119,10 @@ pub fn check(
     }
 }
 
-/// Default mode of a node: `matching`, unless a given setting has no effect there, or the preset repeats an
-/// experiment that was made without it.
+/// Default mode of a node: `matching`, unless the preset repeats an experiment that was made without it.
 #[must_use]
-pub fn default_mode(preset: Preset, all: Overrides) -> Mode {
-    let repeats_others = matches!(preset, Preset::Thesis | Preset::Seed);
-    let obeys = check(all.limited(), Source::Flags, &[Mode::Matching], all).is_ok();
-    if obeys && !repeats_others { Mode::Matching } else { Mode::Classic }
+pub const fn default_mode(preset: Preset) -> Mode {
+    if matches!(preset, Preset::Thesis | Preset::Seed) { Mode::Classic } else { Mode::Matching }
 }
 
 impl Overrides {
@@ -137,6 +134,13 @@ impl Overrides {
             true
         });
         limited.into_iter()
+    }
+
+    /// Returns the long name of the flag, and the key, of the first given setting that has no effect in `mode`.
+    #[must_use]
+    pub fn ignored_by(self, mode: Mode) -> Option<(&'static str, &'static str)> {
+        let setting = self.limited().find(|setting| !setting.scope.holds(mode, self))?;
+        Some((setting.flag.trim_start_matches('-'), setting.key))
     }
 
     /// Removes the settings that have no effect in `mode`.
@@ -222,17 +226,6 @@ mod tests {
              with --prune off: choose one of them, or leave retransmit_mult out"
         );
         assert!(refused(Source::Flags).starts_with("--retransmit is for"));
-    }
-
-    #[test]
-    fn a_setting_without_effect_in_matching_selects_classic() {
-        let none = Overrides::default();
-        assert_eq!(default_mode(Preset::Lan, none), Mode::Matching);
-        assert_eq!(default_mode(Preset::Thesis, none), Mode::Classic);
-        let repeats = Overrides { retransmit_mult: Some(3), ..none };
-        assert_eq!(default_mode(Preset::Lan, repeats), Mode::Classic);
-        let fanout = Overrides { fanout: Some(5), prune: Some(false), ..repeats };
-        assert_eq!(default_mode(Preset::Lan, fanout), Mode::Matching);
     }
 
     #[test]

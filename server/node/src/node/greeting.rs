@@ -4,11 +4,11 @@ use std::io::{self, Write as _};
 use std::net::SocketAddr;
 
 use kv_common::log_output::LogOutput;
+use kv_config::Preset;
 use kv_config::exposure::Insecure;
 use kv_config::greeting::{self, quoted};
 use kv_config::server_options::LogFormat;
 use kv_config::settings::{Settings, core_mode, default_mode};
-use kv_config::{Overrides, Preset};
 use kv_terminal::program::rename;
 use kv_terminal::terminal::escape;
 
@@ -43,7 +43,7 @@ fn invitation(setup: &NodeSetup, addr: SocketAddr) -> String {
     let key_file = setup.key_file.as_ref().and_then(|file| file.path().file_name());
     let flags = [
         ("profile", (*preset != Preset::Lan).then(|| preset.to_string())),
-        ("mode", (*mode != default_mode(*preset, Overrides::default())).then(|| mode.to_string())),
+        ("mode", (*mode != default_mode(*preset)).then(|| mode.to_string())),
         ("label", (!wire.label.is_empty()).then(|| String::from_utf8_lossy(&wire.label).into())),
         ("encrypt-key-file", key_file.map(|name| name.to_string_lossy().into())),
         ("insecure", (key_file.is_none() && !is_local).then(|| Insecure::Gossip.to_string())),
