@@ -134,7 +134,7 @@ step_fuzz() {
     install_fuzzer
     cargo +nightly fuzz build --sanitizer none --all-features
     # Two run at a time.
-    (for target in packet envelope network store disk; do run_fuzzer $target --all-features; done) &
+    (for target in packet envelope network store disk cluster; do run_fuzzer $target --all-features; done) &
     first=$!
     (for target in stream roundtrip node cell group; do run_fuzzer $target --all-features; done) &
     second=$!
