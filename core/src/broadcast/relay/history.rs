@@ -91,11 +91,6 @@ impl History {
         self.starting_at(serial).next().map(|sent| sent.serial)
     }
 
-    /// Returns the time at which this node sent the first kept broadcast from `serial` on.
-    pub(super) fn sent_at(&self, serial: u32) -> Option<Instant> {
-        self.starting_at(serial).next().map(|sent| sent.sent_at)
-    }
-
     /// Returns the time that this node needed to send the first kept broadcast from `serial` on.
     pub(super) fn sending_time(&self, serial: u32) -> Duration {
         let first = self.starting_at(serial).next();

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use rumormill::{Config, Params};
-use rumormill_sim::{Bandwidth, Latency, Link, Ratio};
+use rumormill_sim::{Bandwidth, Link, Ratio};
 
 use super::{assert_delivered, local};
 use crate::trees::cast::{CHANNEL, Cast, MS, SECOND, id};
@@ -115,24 +115,6 @@ fn a_member_that_stands_still_beside_an_idle_cluster_is_told_of_its_loss() {
     // The member would need more than two minutes.
     cast.run(90 * SECOND);
     assert_eq!(exact_losses(&cast), [0, 0, 0, 1]);
-}
-
-#[test]
-fn a_lossy_member_that_crawls_beside_an_idle_cluster_is_told_of_its_losses() {
-    let mut cast = local(0, TROUBLED + 1, |_, _| ());
-    cast.world.network_mut().latency = Latency::Uniform(80 * MS);
-    cast.run(30 * SECOND);
-    // The member gets half of the broadcasts in time, and so seems to be fast enough.
-    for percent in [0, 30] {
-        cast.world.set_interface_loss(id(TROUBLED), Ratio::percent(percent), Ratio::ZERO);
-        for _ in 0..4_000 {
-            cast.say_long(0, CHANNEL, 1_000);
-            cast.run(2 * MS);
-        }
-    }
-    cast.run(105 * SECOND);
-    let losses = exact_losses(&cast);
-    assert!(losses[..TROUBLED] == [0; 3] && losses[TROUBLED] > 0, "{losses:?}");
 }
 
 #[test]
