@@ -18,7 +18,7 @@ fn scratch(name: &str) -> PathBuf {
 }
 
 fn workshop(name: &str) -> Workshop {
-    Workshop::copy(here().parent().unwrap(), scratch(name)).unwrap()
+    Workshop::copy(&here().join("../.."), scratch(name)).unwrap()
 }
 
 /// All sources of the copy.
@@ -57,7 +57,7 @@ fn every_bug_can_be_put_in_and_taken_out_again() {
 
 #[test]
 fn whoever_should_see_a_bug_exists() {
-    let crates = [here().parent().unwrap().join("core"), here().to_owned()];
+    let crates = [here().join("../../core"), here().to_owned()];
     for mutant in Mutant::all_in(&here().join("mutants")).unwrap() {
         let Mutant { name, sight, .. } = mutant;
         match sight {
