@@ -164,10 +164,10 @@ fn every_test_of_memberlist_has_one_of_ours_or_a_reason() {
     let listed: BTreeSet<_> = rows.iter().map(|row| row.name.as_str()).collect();
     let missing: Vec<_> = theirs.difference(&listed).collect();
     assert!(missing.is_empty(), "not in the table: {missing:?}");
-    let gaps = listed.iter().filter(|name| name.starts_with("gap ")).count();
-    assert_eq!(gaps, 10);
+    let further = listed.iter().filter(|name| !name.starts_with("Test")).count();
+    assert_eq!(further, 10);
     let restart = "TestMemberlist_Restart_delegateMeta_Update";
-    assert!(listed.contains(restart) && listed.len() == GO_TESTS_COUNT + 1 + gaps);
+    assert!(listed.contains(restart) && listed.len() == GO_TESTS_COUNT + 1 + further);
 }
 
 #[test]
