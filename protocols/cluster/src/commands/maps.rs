@@ -5,8 +5,10 @@ use core::time::Duration;
 use bytes::Bytes;
 use rumormill::Node;
 
-use crate::error::{HandoffError, MapError, ParticipationError};
-use crate::map::{Lifetime, MapReader, Replication, RestoredMap, TombstoneLimits};
+use crate::error::ParticipationError;
+use crate::map::{
+    HandoffError, Lifetime, MapError, MapReader, Replication, RestoredMap, TombstoneLimits,
+};
 use crate::protocols::Protocols;
 use crate::tags::TagKind;
 use crate::time::Time;

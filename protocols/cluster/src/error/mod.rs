@@ -1,10 +1,9 @@
-//! The errors of all commands.
+//! The errors of all commands, except for those of writes to a map and of a handoff, which are in `map`.
 
 mod group;
 mod join;
 mod keys;
 mod leave;
-mod map;
 mod participation;
 mod request;
 
@@ -12,6 +11,5 @@ pub use group::{FlushError, MulticastError};
 pub use join::JoinError;
 pub use keys::RotateError;
 pub use leave::LeaveError;
-pub use map::{HandoffError, MAP_BYTES_MAX, MapError};
 pub use participation::ParticipationError;
 pub use request::{AlreadyServed, RequestError};

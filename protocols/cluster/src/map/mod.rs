@@ -12,12 +12,15 @@
 //! | `replication` | one copy of a map, and the messages that keep it in sync |
 //! | `large_writes` | the decision whether a write that exceeds a datagram is broadcast |
 //! | `owned` | the entries that this member owns |
+//! | `limits`, `error` | the limit of a map's memory, and the errors of writes and of a handoff |
 
 mod agenda;
 mod changes;
 mod completeness;
 mod discovery;
+mod error;
 mod large_writes;
+mod limits;
 mod owned;
 mod reader;
 mod registry;
@@ -26,6 +29,8 @@ mod state;
 #[cfg(test)]
 mod tests;
 
+pub use error::{HandoffError, MapError};
+pub use limits::MAP_BYTES_MAX;
 pub use reader::{MapChanges, MapReader};
 pub(crate) use registry::Registry;
 pub(crate) use replication::{Lifetime, Replication};

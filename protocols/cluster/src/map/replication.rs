@@ -18,10 +18,12 @@ use kv_store::{
 };
 use rumormill::{Event, EventKind, Instant, Node, NodeName};
 
+use super::error::MapError;
 use super::large_writes::{Burst, LargeWrites};
+use super::limits::MAP_BYTES_MAX;
 use super::owned::{OWNED, OwnedEntries};
 use crate::channels::MAPS;
-use crate::error::{MAP_BYTES_MAX, MapError, ParticipationError};
+use crate::error::ParticipationError;
 use crate::figures::Figures;
 use crate::tags::TagKind;
 use crate::time::Time;

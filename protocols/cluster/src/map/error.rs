@@ -1,13 +1,9 @@
-//! Limits of a map, and the errors of writes and of a handoff.
+//! The errors of writes to a map, and of a handoff.
 
 use kv_store::{KEY_LEN_MAX, VALUE_LEN_MAX};
 use thiserror::Error;
 
-/// Maximum memory of a map in bytes, including the overhead of each key.
-///
-/// Local writes fail at this limit. Writes from other members may exceed the limit by an eighth. The tombstones of
-/// removed and expired keys have a budget of their own.
-pub const MAP_BYTES_MAX: usize = 64 << 20;
+use super::limits::MAP_BYTES_MAX;
 
 /// Reason why a write to a map was refused; nothing changed.
 #[derive(Clone, Copy, PartialEq, Eq, Error)]
