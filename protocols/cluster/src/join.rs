@@ -110,9 +110,10 @@ impl Joins {
         let seeds = &seeds[..seeds.len().min(SEEDS_MAX)];
         let (own, live_before) = (node.local().addr, node.live_members());
         let mut others = seeds.iter().copied().filter(|seed| *seed != own);
-        maps.on_join(node, now, others.clone().next().is_some());
         let leases: Vec<_> =
             others.clone().filter_map(|seed| self.seeds.add(node, now, seed)).collect();
+        maps.seeds.is_name_expected = false;
+        maps.follow_seeds(node, now);
         let stage = match others.next_back() {
             None => Stage::Reached,
             // The node had no room for the seeds, because other joins are still waiting for theirs.

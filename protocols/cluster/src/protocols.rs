@@ -160,7 +160,7 @@ impl Protocols {
     ///
     /// A member is ready unless one of these holds:
     ///
-    /// - It waits for its first seed, and the [timeout](Self::set_seed_timeout) for that has not passed.
+    /// - It has begun to [wait for a seed](Self::awaits_seed) in its first 30 s, and no [timeout](Self::set_seed_timeout) has passed.
     /// - The other members have not [accepted](Node::is_accepted) its new address yet.
     /// - One of its maps is [incomplete](crate::MapReader::is_incomplete) or [overfull](crate::MapReader::is_overfull).
     /// - It is leaving or has stopped.

@@ -37,16 +37,19 @@ impl Protocols {
         self.joins.forget(id);
     }
 
-    /// Makes a lone member [wait for a seed](Self::awaits_seed) whose address is not known yet, such as a name that does not
-    /// resolve.
+    /// Makes a lone member [wait for a seed](Self::awaits_seed) whose name has not resolved yet.
+    ///
+    /// Call it if your runtime looks up the seeds in the background, as `rumormill-mio` does. It holds until the node has the
+    /// address of any seed, even its own, or until you call [`join`](Self::join).
     pub fn expect_seed(&mut self, node: &mut Node, time: Time) {
-        self.machines.maps.on_join(node, time.now, true);
+        self.machines.maps.seeds.is_name_expected = true;
         self.on_call(node, time);
     }
 
-    /// Lets the node try a further seed, for example a new address of a name in DNS. No event follows, and no map waits.
+    /// Lets the node try a further seed, for example a new address of a name in DNS. No event follows.
     pub fn add_seed(&mut self, node: &mut Node, time: Time, seed: SocketAddr) {
         self.joins.seeds.add(node, time.now, seed);
+        self.on_call(node, time);
     }
 
     /// Makes the node [forget](Node::forget_seeds) a seed. Returns `false`, and does nothing, while a join waits for that seed.
@@ -54,12 +57,14 @@ impl Protocols {
         self.joins.seeds.forget(node, seed)
     }
 
-    /// Returns whether this member has begun to join, and is still alone because no seed has answered.
+    /// Returns whether a seed has not answered yet, and this member has never met another member.
     ///
-    /// Its maps are incomplete in that time, except for those that had been open for 30 s when the join began.
+    /// All of the node's seeds count, also those that a runtime has given to it. The member is not [ready](Self::is_ready) in
+    /// that time, and its maps are incomplete. But a member or map that was 30 s old when the wait began is probably in service,
+    /// and is not affected.
     #[must_use]
     pub fn awaits_seed(&self, node: &Node) -> bool {
-        self.machines.maps.awaits_seed(node)
+        self.machines.maps.seeds.is_waiting(node)
     }
 
     /// Lets a lone member become [ready](Self::is_ready) once no seed has answered for this long. Call it before you join.
@@ -67,7 +72,7 @@ impl Protocols {
     /// By default, a member waits for ever, and its maps stay incomplete. Set a timeout for the first member of a cluster whose
     /// seeds start only after it is ready. The price is that a member which is cut off at its start serves empty maps.
     pub const fn set_seed_timeout(&mut self, timeout: Duration) {
-        self.machines.maps.seed_timeout = Some(timeout);
+        self.machines.maps.seeds.timeout = Some(timeout);
     }
 
     /// Replaces the application's tags, in place of [`Node::set_tags`]. If a key is repeated, the last value wins.

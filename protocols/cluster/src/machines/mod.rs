@@ -177,7 +177,7 @@ impl Machines {
     /// If the call has replaced the member's tags, this restores the machines' tags before anything is gossiped. Other
     /// members would otherwise think that this member has left its elections and groups.
     pub(crate) fn on_call(&mut self, node: &mut Node, now: Instant) {
-        self.has_input |= !self.is_idle();
+        self.has_input |= self.maps.follow_seeds(node, now) || !self.is_idle();
         self.tags.refresh(node, now);
     }
 
@@ -195,6 +195,8 @@ impl Machines {
     /// Gives all machines a turn. Returns `false` if there was nothing to do, in which case the node has no new output.
     pub(crate) fn turn(&mut self, node: &mut Node, time: Time, outcomes: &mut Outcomes) -> bool {
         self.drain_groups(time.now);
+        // A runtime may have changed the node's seeds without a call of ours.
+        self.has_input |= self.maps.follow_seeds(node, time.now);
         let is_due = self.wake_at().is_some_and(|at| at <= time.now);
         let before = mem::replace(&mut self.backlogs, Backlogs::of(node));
         let is_cleared =

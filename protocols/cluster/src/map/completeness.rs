@@ -8,63 +8,10 @@
 //! each other, and agree that the map is empty. Then they meet A, whose copy is older than both of theirs. They are
 //! incomplete until they have the values of A.
 
-use core::time::Duration;
-
 use rumormill::{Event, EventKind, Instant};
 
 use super::replication::Holders;
-
-/// Time after which a lone copy counts as established. A member that has met others by then no longer waits for its seeds.
-const SETTLING_TIME: Duration = Duration::from_secs(30);
-
-/// The wait of a lone member for the first answer of a seed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum SeedWait {
-    /// The member has no seeds, or a seed has answered.
-    #[default]
-    Idle,
-    /// The wait has begun at this time. The copies that have met no holder are incomplete, even if other members appear.
-    Since(Instant),
-    /// The member is still alone after [`SETTLING_TIME`]. Its copies wait until any member appears, or until the program's
-    /// timeout ends at this time.
-    Alone(Option<Instant>),
-    /// No seed has answered, but the program's timeout has passed, so the copies no longer wait.
-    Overdue,
-}
-
-impl SeedWait {
-    /// Begins the wait, and returns whether it is new. A program that repeats its `join` must not prolong the wait.
-    pub(super) fn begin(&mut self, now: Instant) -> bool {
-        let is_new = *self == Self::Idle;
-        if is_new {
-            *self = Self::Since(now);
-        }
-        is_new
-    }
-
-    pub(super) fn deadline(self, timeout: Option<Duration>) -> Option<Instant> {
-        match self {
-            Self::Since(start) => Some(start + timeout.unwrap_or(SETTLING_TIME).min(SETTLING_TIME)),
-            Self::Alone(until) => until,
-            Self::Idle | Self::Overdue => None,
-        }
-    }
-
-    /// Returns the state that follows once the [`deadline`](Self::deadline) has passed.
-    pub(super) fn after_deadline(self, is_alone: bool, timeout: Option<Duration>) -> Self {
-        match self {
-            _ if !is_alone => Self::Idle,
-            Self::Since(start) if timeout.is_none_or(|timeout| timeout > SETTLING_TIME) => {
-                Self::Alone(timeout.map(|timeout| start + timeout))
-            }
-            _ => Self::Overdue,
-        }
-    }
-
-    const fn holds_copies_back(self) -> bool {
-        matches!(self, Self::Since(_) | Self::Alone(_))
-    }
-}
+use super::seed_wait::SETTLING_TIME;
 
 /// State of a copy's loading at one moment.
 #[derive(Clone, Copy, Debug)]
@@ -75,7 +22,8 @@ pub(super) struct LoadProgress {
     pub(super) has_silent_member: bool,
     /// Whether the wait for answers is over, and all reported values have arrived.
     pub(super) has_values: bool,
-    pub(super) seeds: SeedWait,
+    /// Whether a copy that has met no holder must wait for a seed.
+    pub(super) needs_seed: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -170,7 +118,7 @@ impl Completeness {
         // been visited by a newcomer that it cannot reach.
         let has_asked =
             progress.has_silent_member || self.is_unanswered() && self.found_at.is_none();
-        let awaits_seed = !self.has_met_holder && progress.seeds.holds_copies_back();
+        let awaits_seed = !self.has_met_holder && progress.needs_seed;
         self.stage = if has_asked && !progress.has_answer {
             Stage::Unanswered
         } else if progress.has_values && !progress.has_silent_member && !awaits_seed {

@@ -9,6 +9,7 @@
 //! | `changes` | the queue of changed keys behind a watch |
 //! | `discovery` | the protocol that finds out which members have which maps |
 //! | `completeness` | the decision whether a copy has loaded all values |
+//! | `seed_wait` | the decision whether a member waits for a seed |
 //! | `replication` | one copy of a map, and the messages that keep it in sync |
 //! | `large_writes` | the decision whether a write that exceeds a datagram is broadcast |
 //! | `owned` | the entries that this member owns |
@@ -25,6 +26,7 @@ mod owned;
 mod reader;
 mod registry;
 mod replication;
+mod seed_wait;
 mod state;
 #[cfg(test)]
 mod tests;

@@ -10,10 +10,11 @@ use std::sync::{Arc, Mutex};
 use rumormill::{Event, EventKind, Instant, MetaError, Node, Sender};
 
 use super::agenda::{Agenda, AgendaEntry};
-use super::completeness::{LoadProgress, SeedWait};
+use super::completeness::LoadProgress;
 use super::discovery::Discovery;
 use super::large_writes::LargeWrites;
 use super::replication::{Replication, TombstoneLimits, addressed_map};
+use super::seed_wait::{SeedWait, WaitStage};
 use super::state::{MapState, SharedMap};
 use crate::channels::MAPS;
 use crate::error::ParticipationError;
@@ -36,9 +37,7 @@ pub(crate) struct Registry {
     /// The maps whose first load has not ended.
     loading: BTreeSet<String>,
     tombstones: TombstoneLimits,
-    seeds: SeedWait,
-    /// Time after which a lone member stops waiting for a seed. By default it never does.
-    pub(crate) seed_timeout: Option<Duration>,
+    pub(crate) seeds: SeedWait,
     large_writes: LargeWrites,
     /// Whether the handoff has started.
     is_leaving: bool,
@@ -49,11 +48,7 @@ pub(crate) struct Registry {
 impl Registry {
     /// Handles an event of the node. Returns `true` for a message about maps.
     pub(crate) fn on_event(&mut self, node: &mut Node, time: Time, event: &Event) -> bool {
-        // A seed that finds us first is never dialled, because it is a member by then.
-        let is_found =
-            matches!(self.seeds, SeedWait::Alone(_) | SeedWait::Overdue) && node.live_members() > 1;
-        if is_found || matches!(event.fact, EventKind::SeedReached { .. }) {
-            self.seeds = SeedWait::Idle;
+        if self.seeds.on_event(node, event) {
             self.update_each(|map| map.completeness.on_contact(event));
         }
         let Some(name) = addressed_map(event) else {
@@ -72,7 +67,7 @@ impl Registry {
     pub(crate) fn turn(&mut self, node: &mut Node, time: Time, outcomes: &mut Outcomes) {
         let now = time.now;
         self.large_writes.check_acks(node, now);
-        self.check_seeds(node, now);
+        self.check_seeds(now);
         let Self { discovery, maps, seeds, large_writes, .. } = self;
         // A successor that the node has accepted can inherit all maps, so one map searches for all of them.
         if self.is_leaving
@@ -105,7 +100,7 @@ impl Registry {
                 if !map.completeness.is_complete() {
                     discovery.check_silence(node, now, name, map.completeness.is_unanswered());
                 }
-                update_completeness(map, name, discovery, *seeds, node, now);
+                update_completeness(map, name, discovery, seeds, node, now);
             });
         }
         let mut loading = std::mem::take(&mut self.loading);
@@ -117,17 +112,13 @@ impl Registry {
         self.loading = loading;
     }
 
-    fn check_seeds(&mut self, node: &Node, now: Instant) {
-        if self.seeds.deadline(self.seed_timeout).is_none_or(|at| at > now) {
-            return;
-        }
-        self.seeds = self.seeds.after_deadline(node.live_members() == 1, self.seed_timeout);
-        match self.seeds {
+    fn check_seeds(&mut self, now: Instant) {
+        match self.seeds.check_deadline(now) {
             _ if self.maps.is_empty() => {}
-            SeedWait::Overdue => tracing::warn!(
+            Some(WaitStage::Overdue) => tracing::warn!(
                 "no seed has answered, so the maps count as complete without the cluster's values"
             ),
-            SeedWait::Alone(None) => tracing::warn!(
+            Some(WaitStage::Alone(None)) => tracing::warn!(
                 "no seed has answered, so the maps stay incomplete: start a seed, or set `seed_timeout` if this is the first member"
             ),
             _ => {}
@@ -136,7 +127,7 @@ impl Registry {
 
     pub(crate) fn wake_at(&self) -> Option<Instant> {
         let maps = lock(&self.agenda).wake_at().into_iter();
-        maps.chain(self.discovery.wake_at()).chain(self.seeds.deadline(self.seed_timeout)).min()
+        maps.chain(self.discovery.wake_at()).chain(self.seeds.deadline()).min()
     }
 
     /// Returns the next change of any map.
@@ -234,7 +225,7 @@ impl Registry {
     pub(crate) fn finish_loading(&self, node: &Node, now: Instant, name: &str) -> bool {
         let Some(shared) = self.maps.get(name) else { return true };
         let mut map = shared.lock();
-        update_completeness(&mut map, name, &self.discovery, self.seeds, node, now);
+        update_completeness(&mut map, name, &self.discovery, &self.seeds, node, now);
         if !self.discovery.is_complete(node, now, name) || !map.replication.is_loaded() {
             return false;
         }
@@ -248,7 +239,7 @@ impl Registry {
                 members,
                 "some members have not answered: the map may lack their values until they do"
             );
-        } else if self.awaits_seed(node) {
+        } else if self.seeds.is_waiting(node) {
             tracing::warn!(
                 map = name,
                 "no seed has answered: the map may lack the cluster's values"
@@ -262,26 +253,20 @@ impl Registry {
         true
     }
 
-    /// Handles the start of a join. `has_seeds` is false if the list names nobody but this member.
-    pub(crate) fn on_join(&mut self, node: &Node, now: Instant, has_seeds: bool) {
-        if !has_seeds {
-            self.seeds = SeedWait::Idle;
-        // A member that is in a cluster already must not become unready because of a further seed.
-        } else if node.live_members() == 1 && self.seeds.begin(now) {
+    /// Begins or ends the wait for a seed, as the node's state demands. Returns whether the maps need a turn for that.
+    pub(crate) fn follow_seeds(&mut self, node: &Node, now: Instant) -> bool {
+        let change = self.seeds.follow(node, now);
+        if matches!(change, Some(WaitStage::Since(_))) {
             self.update_each(|map| map.completeness.on_join(now));
         }
-    }
-
-    /// Returns whether this member has begun to join, and has met no other member yet.
-    pub(crate) fn awaits_seed(&self, node: &Node) -> bool {
-        node.live_members() == 1 && self.seeds != SeedWait::Idle
+        change.is_some()
     }
 
     /// Returns whether no seed is expected any more, and all maps have the cluster's values.
     pub(crate) fn is_ready(&self, node: &Node) -> bool {
         let is_sound = |map: &MapState| !map.is_incomplete() && !map.replication.is_overfull();
         !self.is_leaving
-            && (!self.awaits_seed(node) || self.seeds == SeedWait::Overdue)
+            && !self.seeds.holds_member_back(node)
             && self.maps.values().all(|shared| is_sound(&shared.lock()))
     }
 
@@ -355,7 +340,7 @@ fn update_completeness(
     map: &mut MapState,
     name: &str,
     discovery: &Discovery,
-    seeds: SeedWait,
+    seeds: &SeedWait,
     node: &Node,
     now: Instant,
 ) {
@@ -372,6 +357,6 @@ fn update_completeness(
         has_values: discovery.is_complete(node, now, name)
             && replication.is_loaded()
             && !replication.is_incomplete(),
-        seeds,
+        needs_seed: seeds.holds_copies_back(),
     });
 }

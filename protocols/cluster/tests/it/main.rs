@@ -6,3 +6,4 @@ mod machines;
 mod maps;
 mod members;
 mod requests;
+mod seeds;

@@ -6,7 +6,7 @@ use rumormill_sim::ProcessId;
 
 use crate::members::{MINUTE, Members, SECOND};
 
-fn open(members: &mut Members, index: usize) {
+pub(crate) fn open(members: &mut Members, index: usize) {
     let random = [index.to_le_bytes()[0]; 16];
     let opened =
         members.call(index, |protocols, node, time| protocols.open_map(node, time, "m", random));
@@ -14,7 +14,7 @@ fn open(members: &mut Members, index: usize) {
     members.expect(index, |event| matches!(event, ProtocolEvent::MapLoaded { .. }).then_some(()));
 }
 
-fn start_with_maps(count: usize) -> Members {
+pub(crate) fn start_with_maps(count: usize) -> Members {
     let mut members = Members::start_joined(count, &Config::quick());
     (0..count).for_each(|index| open(&mut members, index));
     members
@@ -31,7 +31,7 @@ fn expect_change(members: &mut Members, index: usize) -> (String, Option<Bytes>)
     })
 }
 
-fn is_ready(members: &mut Members, index: usize) -> bool {
+pub(crate) fn is_ready(members: &mut Members, index: usize) -> bool {
     members.call(index, |protocols, node, _| protocols.is_ready(node))
 }
 
@@ -166,4 +166,27 @@ fn a_reader_learns_that_its_protocols_are_gone() {
     assert!(!reader.is_incomplete());
     drop(members);
     assert!(reader.is_incomplete());
+}
+
+#[test]
+fn an_heir_reports_the_loss_of_a_removal_unless_the_entry_was_owned() {
+    for is_owned in [false, true] {
+        let mut members = start_with_maps(3);
+        members.0.set_partition(&[ProcessId::new(2)]);
+        members.0.run_for(MINUTE);
+        if is_owned {
+            members.call(1, |it, _, time| it.set_owned(time, "m", "k", b"v")).unwrap();
+        } else {
+            members.call(2, |it, _, time| it.set(time, "m", "k", b"v")).unwrap();
+        }
+        members.0.run_for(SECOND);
+        members.call(1, |protocols, node, time| {
+            protocols.remove(time, "m", "k").unwrap();
+            protocols.leave(node, time, LEAVE_LIMIT);
+        });
+        members.0.run_for(LEAVE_LIMIT);
+        members.call(0, |protocols, node, time| protocols.hand_off(node, time));
+        members.0.run_for(SECOND);
+        assert_eq!(members.call(0, |it, _, _| it.check_handoff()).is_ok(), is_owned);
+    }
 }

@@ -64,3 +64,24 @@ fn the_builder_refuses_bad_tags_and_seeds() {
     let error = builder().seeds(["no-port"]).build().unwrap_err();
     assert!(matches!(error, StartError::BadAddress { .. }), "{error}");
 }
+
+#[test]
+fn a_first_member_becomes_ready_once_its_seeds_name_lists_only_itself() {
+    for has_stale_address in [false, true] {
+        simulate(0..1, async |sim| {
+            if has_stale_address {
+                let _old = sim.start("old").await;
+                sim.set_dns("seeds", &["old"]);
+                sim.partition(&["old"]);
+            }
+            let options = NodeOptions::builder("ada", "0.0.0.0:7946").seeds(["seeds:7946"]);
+            let ada = Cluster::start(options.build()?).await?;
+            let flags = ada.map("flags").await?;
+            tokio::time::sleep(MINUTE).await;
+            assert!(ada.awaits_seed() && flags.is_incomplete());
+            sim.set_dns("seeds", &["ada"]);
+            sim.wait_until(MINUTE, || ada.is_ready()).await;
+            Ok(())
+        });
+    }
+}
