@@ -118,7 +118,8 @@ pub(crate) struct Replication {
     handoff: Handoff,
     holders: Holders,
     owned: OwnedEntries,
-    /// Whether the copy has ever had an entry or a removal that was meant to outlive its writer.
+    /// Whether the copy has ever had an entry or a removal that was meant to outlive its writer. A tombstone does not say
+    /// whether its entry was owned, so every removal counts unless this copy had the owned entry.
     has_lasting_writes: bool,
     /// Time of the last call.
     time: Time,
@@ -304,6 +305,7 @@ impl Replication {
         let mut changes: Vec<_> = take_events(store).collect();
         changes.iter().for_each(|(key, _)| self.owned.on_change(store, key));
         self.has_lasting_writes = self.has_lasting_writes
+            || store.has_merged_lasting_delete()
             || changes.iter().any(|(key, _)| {
                 store.ephemeral_writer(key.as_bytes()).is_none()
                     && store.get(key.as_bytes()).is_some()
