@@ -2,6 +2,7 @@
 
 use std::future::poll_fn;
 use std::pin::Pin;
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use rumormill_cluster::{Query, RequestError};
 use tokio::sync::mpsc;
 
 use crate::cluster::Cluster;
-use crate::shared::waiters::{QueryAnswer, Release, ReleaseGuard};
+use crate::shared::waiters::{QueryAnswer, QueryInterest, QueryWaiter, Release, ReleaseGuard};
 
 impl Cluster {
     /// Sends a [request](Self::request) to all members that the query selects, and yields each answer or failure as it
@@ -40,14 +41,18 @@ impl Cluster {
     /// or at that timeout. Every call asks anew, so make the call before your loop.
     #[doc(alias("request_all", "ask_all", "scatter"))]
     pub fn query(&self, query: Query) -> Answers {
-        let (sender, unread) = mpsc::unbounded_channel();
+        let (answers, unread) = mpsc::unbounded_channel();
+        let interest = Arc::new(Mutex::new(Some(self.interest.clone())));
         self.shared().call(|state, time| {
             let id = state.protocols.query(&mut state.node, time, query);
-            state.waiters.queries.insert(id, sender);
+            state
+                .waiters
+                .queries
+                .insert(id, QueryWaiter { answers, interest: Arc::downgrade(&interest) });
             state.dispatch();
             let remaining = unread.len() + state.protocols.count_unanswered(id);
             let _release = state.waiters.guard(Release::Query(id));
-            Answers { unread, remaining, cluster: (remaining > 0).then(|| self.clone()), _release }
+            Answers { unread, remaining, _interest: interest, _release }
         })
     }
 }
@@ -60,8 +65,8 @@ impl Cluster {
 pub struct Answers {
     unread: mpsc::UnboundedReceiver<QueryAnswer>,
     remaining: usize,
-    /// Keeps the member running until the last outcome is read.
-    cluster: Option<Cluster>,
+    /// Keeps the member running until the last outcome has arrived.
+    _interest: Arc<QueryInterest>,
     _release: ReleaseGuard,
 }
 
@@ -87,9 +92,6 @@ impl Stream for Answers {
         }
         let answer = ready!(self.unread.poll_recv(cx));
         self.remaining -= 1;
-        if self.remaining == 0 {
-            self.cluster = None;
-        }
         Poll::Ready(answer)
     }
 }

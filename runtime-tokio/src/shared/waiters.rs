@@ -1,7 +1,7 @@
 //! Passes the outcomes of the protocols to the tasks that wait for them, and the drops of handles back to the protocols.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak, mpsc};
+use std::sync::{Arc, Mutex, Weak, mpsc};
 use std::task::Waker;
 
 use bytes::Bytes;
@@ -14,8 +14,22 @@ use rumormill_group::election::Leadership;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::oneshot;
 
+use crate::sync::lock;
+
 /// A recipient of a query, with its answer or failure.
 pub(crate) type QueryAnswer = (NodeName, Result<Bytes, RequestError>);
+
+/// Keeps the member's task running for as long as it holds the sender.
+pub(crate) type QueryInterest = Mutex<Option<tokio::sync::mpsc::Sender<()>>>;
+
+/// A query that has not ended.
+#[derive(Debug)]
+pub(crate) struct QueryWaiter {
+    /// The queue needs no limit, because each recipient has one outcome.
+    pub(crate) answers: UnboundedSender<QueryAnswer>,
+    /// The reader of the answers owns the interest, so that dropping the reader releases the member at once.
+    pub(crate) interest: Weak<QueryInterest>,
+}
 
 /// Something whose last handle the application has dropped.
 #[derive(Debug)]
@@ -58,8 +72,7 @@ pub(crate) struct ElectionWaiter {
 pub(crate) struct Waiters {
     pub(crate) joins: BTreeMap<JoinId, oneshot::Sender<Result<(), JoinError>>>,
     pub(crate) requests: BTreeMap<RequestId, oneshot::Sender<Result<Bytes, RequestError>>>,
-    /// The queues need no limit, because each recipient has one outcome.
-    pub(crate) queries: BTreeMap<QueryId, UnboundedSender<QueryAnswer>>,
+    pub(crate) queries: BTreeMap<QueryId, QueryWaiter>,
     /// The tasks that wait for a request to serve.
     pub(crate) servers: BTreeMap<Channel, Waker>,
     pub(crate) elections: BTreeMap<String, ElectionWaiter>,
@@ -133,7 +146,14 @@ impl Waiters {
                 let _ = self.requests.remove(&id).map(|caller| caller.send(result));
             }
             ProtocolEvent::QueryAnswered { id, member, result } => {
-                let _ = self.queries.get(&id).map(|caller| caller.send((member, result)));
+                let _ = self.queries.get(&id).map(|query| query.answers.send((member, result)));
+            }
+            ProtocolEvent::QueryEnded { id } => {
+                if let Some(interest) =
+                    self.queries.remove(&id).and_then(|it| it.interest.upgrade())
+                {
+                    lock(&interest).take();
+                }
             }
             ProtocolEvent::JoinEnded { id, result } => {
                 let _ = self.joins.remove(&id).map(|caller| caller.send(result));
