@@ -35,6 +35,8 @@ pub(crate) trait Host {
 
 pub(crate) struct Settings {
     pub(crate) seeds: Vec<SocketAddr>,
+    /// Time after which the member becomes ready although no seed has answered. `None`: never.
+    pub(crate) seed_timeout: Option<Duration>,
     /// The number of all members. A leader needs the votes of more than half of them.
     pub(crate) voters: NonZeroUsize,
 }
@@ -62,6 +64,9 @@ impl<H: Host> Program<H> {
         let (expected, seed) = (settings.voters.get(), host.draw_random()?);
         let terms = Terms { algorithm: Algorithm::Votes, expected, ballot, seed };
         protocols.elect(node, time, "job", terms)?;
+        if let Some(timeout) = settings.seed_timeout {
+            protocols.set_seed_timeout(timeout);
+        }
         protocols.join(node, time, &settings.seeds);
         Ok(Self { protocols, host, outcome: None })
     }
@@ -121,6 +126,10 @@ impl<H: Host> Program<H> {
                 let value = value.unwrap_or_default();
                 host.print(format!("{} = {}", key.escape_debug(), value.escape_ascii()));
             }
+            // The map may lack the cluster's values, so the caller should ask another member.
+            ProtocolEvent::Request { caller, .. } if !protocols.is_ready(node) => {
+                protocols.reject(node, time, caller);
+            }
             ProtocolEvent::Request { caller, payload, .. } => {
                 let value = protocols.get(MAP, &String::from_utf8_lossy(&payload));
                 protocols.reply(node, time, caller, &value.unwrap_or_default());
@@ -144,6 +153,7 @@ impl<H: Host> Program<H> {
             }
             ProtocolEvent::Rotated(Ok(())) => host.print("rotated".into()),
             ProtocolEvent::Rotated(Err(error)) => host.print(error.to_string()),
+            // The last member of a cluster gets an error, because this program stores no snapshot of the map.
             ProtocolEvent::Left(result) => *outcome = Some(result.map_err(Into::into)),
             _ => {}
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use program::{Host, Program, Result, Settings, load_keyring};
 use rumormill::{Config, Event, Instant, Key, Keyring, Node, Params};
-use rumormill_cluster::Time;
+use rumormill_cluster::{RequestError, Time};
 use rumormill_sim::{App, Chance, Ctl, Latency, Network, Part, ProcessId, Ratio, Spawn, World};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -82,7 +82,8 @@ fn configure(keyring: Keyring) -> Params {
 }
 
 fn start(world: &mut World<Member>, id: ProcessId, host: Memory) {
-    let settings = Settings { seeds: vec![world.addr(ProcessId::FIRST)], voters: MEMBERS };
+    let settings =
+        Settings { seeds: vec![world.addr(ProcessId::FIRST)], seed_timeout: None, voters: MEMBERS };
     world.call(id, |ctl, member| {
         let wall = ctl.unix_time();
         let program =
@@ -160,4 +161,29 @@ fn the_example_runs_in_the_simulator_and_a_seed_replays_it() {
     let [first, again, other] = [1, 1, 2].map(|seed| run(seed).unwrap().hash());
     assert_eq!(first, again);
     assert_ne!(first, other);
+}
+
+#[test]
+fn the_example_answers_only_after_its_seed_timeout_if_its_seed_is_absent() {
+    let mut world = World::new(1, Network::default());
+    let [ada, absent] =
+        [0, 1].map(|index| world.spawn(Spawn::numbered(index, Params::quick()), Member(None)));
+    world.crash(absent);
+    let settings =
+        Settings { seeds: vec![world.addr(absent)], seed_timeout: Some(MINUTE), voters: MEMBERS };
+    let chance = Chance::child(1, Part::Workload);
+    let host = Memory { lines: Vec::new(), files: BTreeMap::new(), chance };
+    world.call(ada, |ctl, member| {
+        let wall = ctl.unix_time();
+        let program =
+            ctl.call(|node, now| Program::start(node, Time { now, wall }, host, &settings));
+        member.0 = Some(program.unwrap());
+    });
+    enter(&mut world, ada, "set colour red");
+    let question = format!("ask {} colour", world.name(ada));
+    for answer in [RequestError::Dropped.to_string(), "red".to_owned()] {
+        enter(&mut world, ada, &question);
+        expect(&mut world, ada, &format!("answer: {answer}"));
+        world.run_for(2 * MINUTE);
+    }
 }
