@@ -128,6 +128,8 @@ impl NodeOptionsBuilder {
     /// Sets the tags that the member publishes from its first message on, so that nobody sees it without them.
     ///
     /// Tags may total 512 bytes. If a key is repeated, the last value wins.
+    ///
+    /// The server of a cell replaces these tags right after its start. Use the field `tags` of that server's own options instead.
     pub fn tags<K: Into<String>, V: Into<String>>(
         mut self,
         tags: impl IntoIterator<Item = (K, V)>,
@@ -140,6 +142,12 @@ impl NodeOptionsBuilder {
     ///
     /// The runtime does what its method `join_hosts` does, and keeps trying seeds that do not answer. Requests and broadcasts
     /// may then arrive before your program is set up for them. To avoid that, call `join_hosts` yourself afterwards instead.
+    ///
+    /// - On `rumormill-mio` with `rumormill-cluster`, call `Protocols::expect_seed` before the first turn. The member would otherwise
+    ///   count as ready while the names are looked up.
+    /// - A loop of your own must join [`NodeOptions::seeds`] itself.
+    /// - The server of a cell joins these seeds, but may bootstrap a new cell while they are silent. Use the field `seeds` of that
+    ///   server's own options instead.
     pub fn seeds(mut self, seeds: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.seeds = seeds.into_iter().map(Into::into).collect();
         self

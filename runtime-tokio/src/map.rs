@@ -196,7 +196,8 @@ impl Map {
     /// Adds to a counter, and returns the sum as this member knows it. A missing key counts as 0.
     ///
     /// Unlike values from [`set`](Self::set), concurrent additions all count, also across a partition. They stay when their
-    /// member fails or leaves. [`get`](Self::get) returns the sum as decimal text, and `set` replaces it.
+    /// member leaves or fails, **except that a crash loses the additions that no other member has received yet**.
+    /// [`get`](Self::get) returns the sum as decimal text, and `set` replaces it.
     ///
     /// The sum lacks the additions that are still on their way. So several members that enforce a limit with it can together
     /// exceed the limit by that much.
@@ -209,9 +210,13 @@ impl Map {
         self.shared.call(|state, time| state.protocols.add(time, &self.name, key, amount))
     }
 
-    /// Like [`add`](Self::add), but a counter without a time to live gets this one. Later additions do not extend it.
+    /// Like [`add`](Self::add), but a counter without a time to live gets this one.
     ///
-    /// The counter begins anew at 0 after it has expired. For a rate limit, put the time window into the key:
+    /// The counter begins anew at 0 after it has expired. Later additions do not extend its life, unless their member has not
+    /// received the counter, for example across a partition. Merged additions can then outlive their time to live.
+    ///
+    /// In a rate limit, each side of a partition grants the whole rest of the quota, and a crash refunds the last grants.
+    /// [`rumormill_cluster`] shows how to avoid the refund. Put the time window into the key:
     ///
     /// ```
     /// # use std::time::Duration;

@@ -45,7 +45,8 @@ impl Protocols {
 
     /// Like [`open_map`](Self::open_map), for a copy that starts from a [snapshot](MapReader::snapshot) of any member and any age.
     ///
-    /// The restored member behaves as if it had been partitioned since the snapshot, so it overwrites no later write.
+    /// The restored member behaves as if it had been partitioned since the snapshot, so it overwrites no later write, and no
+    /// addition counts twice.
     ///
     /// # Errors
     ///
@@ -75,6 +76,8 @@ impl Protocols {
     }
 
     /// Returns a reader of an open map, which lists its entries, takes snapshots, and works on any thread.
+    ///
+    /// Give the reader [a wall clock](MapReader::with_wall_clock), or it shows an expired entry until the next turn.
     #[must_use]
     pub fn share(&self, map: &str) -> Option<MapReader> {
         self.machines.maps.find(map).cloned().map(MapReader::new)
@@ -148,8 +151,10 @@ impl Protocols {
     /// Adds to a counter, and returns the sum as this member knows it. A missing key counts as 0.
     ///
     /// Unlike values from [`set`](Self::set), concurrent additions all count, also across a partition. They stay when their
-    /// member fails or leaves. [`get`](Self::get) returns the sum as decimal text. The sum lacks the additions that are still on
-    /// their way, so a limit that several members enforce with it can be exceeded by that much.
+    /// member leaves or fails, **except that a crash loses the additions that no other member has received yet**.
+    ///
+    /// [`get`](Self::get) returns the sum as decimal text. The sum lacks the additions that are still on their way, so a limit
+    /// that several members enforce with it can be exceeded by that much.
     ///
     /// # Errors
     ///
@@ -158,10 +163,14 @@ impl Protocols {
         self.write(time, map, |copy| copy.add(time, key, amount, None))
     }
 
-    /// Like [`add`](Self::add), but a counter without a time to live gets this one. Later additions do not extend it.
+    /// Like [`add`](Self::add), but a counter without a time to live gets this one.
     ///
-    /// The counter begins anew at 0 after it has expired. For a rate limit, put the number of the time window into the key, and
-    /// let the time to live outlast the window.
+    /// The counter begins anew at 0 after it has expired. Later additions do not extend its life, unless their member has not
+    /// received the counter, for example across a partition. Merged additions can then outlive their time to live.
+    ///
+    /// For a rate limit, put the number of the time window into the key, and let the time to live outlast the window. Each side of
+    /// a partition grants the whole rest of the quota, and a crash refunds the last grants, because no event tells you that another
+    /// member has a write. [The crate's documentation](crate#a-rate-limit-that-survives-a-crash) shows how to avoid the refund.
     ///
     /// # Errors
     ///

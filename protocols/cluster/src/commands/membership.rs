@@ -125,6 +125,9 @@ impl Protocols {
     ///    The last member with a map waits only if it has heard from a successor.
     /// 4. The node delivers its queued broadcasts and messages, and announces the leave.
     ///
+    /// When the whole cluster stops, no member stays to take the maps, so expect a [`LeaveError`](crate::LeaveError) that lists
+    /// them. To keep their values, store a [snapshot](crate::MapReader::snapshot) after `Left`.
+    ///
     /// A second call can shorten the leave, but not prolong it.
     pub fn leave(&mut self, node: &mut Node, time: Time, limit: Duration) {
         if self.has_stopped {

@@ -5,5 +5,6 @@ mod fuzzed;
 mod machines;
 mod maps;
 mod members;
+mod quota;
 mod requests;
 mod seeds;
