@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use rumormill::{Config, Params};
-use rumormill_sim::{Bandwidth, Link, Ratio};
+use rumormill_sim::{Bandwidth, Latency, Link, Ratio};
 
 use super::{assert_delivered, local};
 use crate::trees::cast::{CHANNEL, Cast, MS, SECOND, id};
@@ -115,6 +115,40 @@ fn a_member_that_stands_still_beside_an_idle_cluster_is_told_of_its_loss() {
     // The member would need more than two minutes.
     cast.run(90 * SECOND);
     assert_eq!(exact_losses(&cast), [0, 0, 0, 1]);
+}
+
+#[test]
+fn a_narrow_link_gets_a_whole_burst_although_that_takes_more_than_a_minute() {
+    let mut cast = local(0, TROUBLED + 1, |_, _| ());
+    cast.world.network_mut().latency = Latency::Uniform(5 * MS);
+    let link = Bandwidth { bytes_per_second: 16_000, queue_bytes_max: 4_000 };
+    cast.world.set_downlink(id(TROUBLED), Some(link));
+    cast.run(30 * SECOND);
+    for _ in 0..1_400 {
+        cast.say_long(0, CHANNEL, 1_000);
+        cast.run(MS);
+    }
+    // The payloads alone occupy the link for 88 s.
+    cast.run(110 * SECOND);
+    assert_eq!(exact_losses(&cast), [0; 4]);
+}
+
+#[test]
+fn a_member_that_loses_many_datagrams_at_random_catches_up_beside_an_idle_cluster() {
+    let mut cast = local(0, TROUBLED + 1, |_, _| ());
+    cast.world.network_mut().latency = Latency::Uniform(40 * MS);
+    cast.run(30 * SECOND);
+    // The member gets half of the broadcasts in time, so the origin does not leave it behind.
+    for percent in [0, 30] {
+        cast.world.set_interface_loss(id(TROUBLED), Ratio::percent(percent), Ratio::ZERO);
+        for _ in 0..4_000 {
+            cast.say_long(0, CHANNEL, 1_000);
+            cast.run(2 * MS);
+        }
+    }
+    // Through a window of four datagrams, the member would need about 100 s.
+    cast.run(85 * SECOND);
+    assert_eq!(exact_losses(&cast), [0; 4]);
 }
 
 #[test]
