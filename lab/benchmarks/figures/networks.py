@@ -19,7 +19,7 @@ FLOOD_PHASES = {"64B": "64 bytes", "1kB": "1 kB", "20kB": "20 kB", "1MB": "1 MB"
 def measure_scenario(bench: Bench, scenario: str) -> dict[str, list[dict[str, Any]]]:
     """Returns the results of each phase, in the order of `LIBRARIES`."""
     drivers: list[str | Path] = ["--bin", bench.drivers] if bench.drivers else []
-    output = bench.run(ROOT / "lab/peers/networks/run.py", scenario, "--save /dev/stdout", *drivers)
+    output = bench.run(ROOT / "lab/peers/networks/compare.py", scenario, "--save /dev/stdout", *drivers)
     results = [json.loads(line) for line in output.splitlines() if line.startswith("{")]
     by_key = {(result["phase"], result["library"]): result for result in results}
     return {phase: [by_key[phase, library] for library in LIBRARIES] for phase, _ in by_key}
