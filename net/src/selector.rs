@@ -18,8 +18,9 @@ const INTERFACE_LEN_MAX: usize = 15;
 /// Usual beginnings of the names of interfaces. A digit follows them, as in `wg0` and `enp3s0`.
 const INTERFACE_PREFIXES: [&str; 12] =
     ["eth", "eno", "ens", "enp", "wlan", "wlp", "bond", "br", "tun", "tap", "wg", "tailscale"];
-/// Numbers that mean an alias after the name of an interface, because no service has such a port. Port 0 is any free port.
-const ALIAS_NUMBERS: std::ops::Range<u16> = 1..20;
+/// Numbers that mean an alias after the name of an interface, because no service has such a port. A program that wants
+/// any free port, which 0 means elsewhere, can name the interface's subnet instead.
+const ALIAS_NUMBERS: std::ops::Range<u16> = 0..20;
 
 /// An interface, a subnet or a host name, with an optional port: `eth1`, `192.168.56.0/24:7946` or `db1.example`.
 #[derive(Clone, Debug)]
@@ -301,8 +302,8 @@ mod tests {
     #[test]
     fn a_small_number_after_an_interface_means_an_alias() {
         let is_alias = |text| AddressSelector::parse(text, HostNames::Any).unwrap().is_alias();
-        assert_eq!(["eth77:1", "wg77:19"].map(is_alias), [true; 2]);
-        assert_eq!(["eth77", "eth77:0", "eth77:20", "db1:1", "bridge:1"].map(is_alias), [false; 5]);
+        assert_eq!(["eth77:0", "eth77:1", "wg77:19"].map(is_alias), [true; 3]);
+        assert_eq!(["eth77", "db1:0", "eth77:20", "db1:1", "bridge:1"].map(is_alias), [false; 5]);
     }
 
     #[test]
