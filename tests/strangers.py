@@ -20,10 +20,12 @@ from harness import (
     Certificate,
     Context,
     Node,
+    enter_namespaces,
     expect,
     free_port,
     main,
     require,
+    run,
     use_secure_defaults,
     wait_until,
 )
@@ -297,8 +299,39 @@ def reset_gains_no_time(context: Context) -> None:
         wait_until(is_closed, "the node closes the connection")
 
 
+def failed_handshake_leaks_nothing(context: Context) -> None:
+    """A node forwards in clear to an address of `--cell` that refuses its key only with `--insecure cell`."""
+    enter_namespaces(network=True)
+    run("ip", "address", "add", "192.0.2.1/24", "dev", "lo")
+    listener = socket.create_server(("192.0.2.1", 8500))
+    context.defer(listener.close)
+    received = bytearray()
+
+    def record() -> None:
+        while True:
+            with contextlib.suppress(ConnectionError), listener.accept()[0] as connection:
+                received.extend(connection.recv(1 << 16))
+
+    threading.Thread(target=record, daemon=True).start()
+    for name, words in ("closed", []), ("open", ["--insecure", "cell"]):
+        node = context.node(name, *context.key_flags(), "--cell", "192.0.2.1:8500", *words)
+        # This route does not retry for seconds.
+        node.request("GET", "/v1/status/leader", headers={"X-Consul-Token": "hunter2"})
+        expect(bool(received), "the node has not tried the address")
+        expect((b"hunter2" in received) == bool(words), f"the {name} node has sent {received!r}")
+        expect(("--insecure cell" in node.log()) != bool(words), f"the {name} node has logged {node.log()}")
+
+
 if __name__ == "__main__":
     use_secure_defaults()
     hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
-    main(client_ports, client_ports_with_tls, burst_of_valid_clients, server_ports, gossip_port, reset_gains_no_time)
+    main(
+        client_ports,
+        client_ports_with_tls,
+        burst_of_valid_clients,
+        server_ports,
+        gossip_port,
+        reset_gains_no_time,
+        failed_handshake_leaks_nothing,
+    )

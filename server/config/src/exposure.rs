@@ -24,6 +24,8 @@ pub enum Insecure {
     Dns,
     /// Admit clients on this machine without the secret that the member asks of others
     Loopback,
+    /// Forward requests in clear to an address in a node's `--cell` that refuses the gossip key
+    Cell,
 }
 
 impl fmt::Display for Insecure {
@@ -213,8 +215,8 @@ mod tests {
     use super::PortKind::{Datacenters, Dns, Members, NodeHttp, Redis, ServerHttp};
     use super::*;
 
-    const ALL: [Insecure; 4] =
-        [Insecure::Gossip, Insecure::Http, Insecure::Dns, Insecure::Loopback];
+    const ALL: [Insecure; 5] =
+        [Insecure::Gossip, Insecure::Http, Insecure::Dns, Insecure::Loopback, Insecure::Cell];
     const KINDS: [PortKind; 6] = [Members, Datacenters, NodeHttp, ServerHttp, Redis, Dns];
 
     fn port(kind: PortKind, addr: &str) -> Port {

@@ -170,7 +170,10 @@ async fn servers<'a>(
             Transport::Noise
         } else if access.has_key && !is_member {
             // No tag tells what is behind this address: a load balancer, or a server that gossip has yet to show.
-            Transport::NoiseIfOffered
+            // Anybody on the network can make a handshake fail, so only the operator may accept a refusal there.
+            let may_be_plain =
+                state.tls.cell_may_be_plain || addr.ip().to_canonical().is_loopback();
+            if may_be_plain { Transport::NoiseIfOffered } else { Transport::Noise }
         } else {
             Transport::Plain
         };
@@ -589,11 +592,10 @@ async fn require_contact(
 /// needs longer than [`PROBE_WAIT`] to respond. It carries no token, as any response will do.
 fn spawn_probe(state: &HttpState, access: &CellAccess, server: &CellServer<'_>) {
     let (addr, transport, host) = (server.addr, server.transport, server.host.map(str::to_owned));
-    let (state, choice) = (state.clone(), Arc::clone(&access.choice));
+    let (state, choice, is_member) = (state.clone(), Arc::clone(&access.choice), server.is_member);
     tokio::spawn(timeout(CHECK_TIMEOUT, async move {
         let (state, host) = (&state, host.as_deref());
-        let server =
-            CellServer { state, addr, transport, host, is_member: false, must_identify: false };
+        let server = CellServer { state, addr, transport, host, is_member, must_identify: false };
         let (mut head, ()) = Request::new(()).into_parts();
         head.uri = Uri::from_static("/healthz");
         // A failure of TLS counts as a response, so that the next request reports that failure.

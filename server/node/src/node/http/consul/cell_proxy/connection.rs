@@ -4,8 +4,8 @@
 //! node has one and the server announces that it does too. The choice is made before the node connects. A failed
 //! handshake never changes it, because anybody on the network can make a handshake fail.
 //!
-//! The exception is an address in `--cell` about which gossip says nothing. The node offers encryption there too, but
-//! must accept a refusal, because the address may belong to a proxy or to a server with another key.
+//! At an address in `--cell` about which gossip says nothing, the node requires encryption too. Such an address may belong
+//! to a proxy or to a server with another key. So the node accepts a refusal there on loopback, and with `--insecure cell`.
 
 use std::io;
 use std::net::SocketAddr;
@@ -71,16 +71,15 @@ impl CellServer<'_> {
         let started = match self.transport {
             Transport::Plain => Upstream::start(self.addr, stream).await,
             Transport::Noise => {
-                let stream = Box::new(Box::pin(self.start_noise(stream)).await?);
+                let stream = Box::pin(self.start_noise(stream)).await;
+                let stream = Box::new(stream.inspect_err(|_| self.warn_of_refusal())?);
                 Upstream::start(self.addr, stream).await
             }
             Transport::NoiseIfOffered => {
                 if let Ok(stream) = Box::pin(self.start_noise(stream)).await {
                     Upstream::start(self.addr, Box::new(stream)).await
                 } else {
-                    let stream = self.dial().await?;
-                    warn_of_plaintext(self.addr);
-                    Upstream::start(self.addr, stream).await
+                    Upstream::start(self.addr, self.dial().await?).await
                 }
             }
             Transport::Tls => {
@@ -113,17 +112,19 @@ impl CellServer<'_> {
             |error| ConnectError::Other(format!("the encrypted handshake failed: {error}"));
         NoiseStream::connect(stream, key).await.map_err(failed)
     }
-}
 
-fn warn_of_plaintext(addr: SocketAddr) {
-    static WARNED: Once = Once::new();
-    if addr.ip().to_canonical().is_loopback() {
-        return;
+    /// Names the remedies for a failed handshake at an address that gossip does not show.
+    fn warn_of_refusal(&self) {
+        static WARNED: Once = Once::new();
+        if self.is_member {
+            return;
+        }
+        WARNED.call_once(|| {
+            tracing::warn!(
+                "the address {} of --cell has not accepted this node's gossip key, so the node forwards nothing to it: \
+                 name a server of this cluster and release, use TLS, or add --insecure cell to forward in clear",
+                self.addr
+            );
+        });
     }
-    WARNED.call_once(|| {
-        tracing::warn!(
-            "requests to {addr} travel in clear, because that address of --cell does not accept this node's gossip key: \
-             name a server of this cluster and release, or use TLS"
-        );
-    });
 }
