@@ -20,7 +20,7 @@ case $target in
     network | store | cell | disk | group | cluster) features=${target/disk/cell} ;;
     *) features= ;;
 esac
-cargo +nightly fuzz run --sanitizer none --features "$features" "$target" "$work/none" "corpus/$target" "$work/all" -- \
+cargo fuzz run --sanitizer none --features "$features" "$target" "$work/none" "corpus/$target" "$work/all" -- \
     -merge=1 -use_counters=0 -merge_control_file="$work/control" 2>"$work/log" \
     || { tail -20 "$work/log" >&2; exit 1; }
 

@@ -6,10 +6,10 @@ set -euo pipefail
 cd "$(dirname "$0")"
 more=${1:+$(cd "$1" && pwd)}
 
-host=$(rustc +nightly -vV | sed -n 's/^host: //p')
-tools=$(rustc +nightly --print target-libdir)/../bin
+host=$(rustc -vV | sed -n 's/^host: //p')
+tools=$(rustc --print target-libdir)/../bin
 if [ ! -x "$tools/llvm-profdata" ]; then
-    echo "coverage needs llvm-profdata: rustup component add llvm-tools --toolchain nightly" >&2
+    echo "coverage needs llvm-profdata: rustup component add llvm-tools" >&2
     exit 1
 fi
 target_dir=${CARGO_TARGET_DIR:-target}/coverage
@@ -21,7 +21,7 @@ for target in packet stream envelope roundtrip node; do
     done
     if [ -n "$more" ] && [ -d "$more/$target" ]; then inputs+=("$more/$target"); fi
     log=$(mktemp)
-    cargo +nightly fuzz coverage --sanitizer none --target-dir "$target_dir" "$target" \
+    cargo fuzz coverage --sanitizer none --target-dir "$target_dir" "$target" \
         "${inputs[@]}" >"$log" 2>&1 || { tail -30 "$log" >&2; exit 1; }
     rm "$log"
     profiles+=("coverage/$target/coverage.profdata")

@@ -132,7 +132,7 @@ step_large_upgrade() {
 step_fuzz() {
     local target first second
     install_fuzzer
-    cargo +nightly fuzz build --sanitizer none --all-features
+    cargo fuzz build --sanitizer none --all-features
     # Two run at a time.
     (for target in packet envelope network store disk cluster; do run_fuzzer $target --all-features; done) &
     first=$!

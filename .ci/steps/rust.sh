@@ -110,12 +110,11 @@ step_explore() {
 # The packet decoder survives 20 s of fuzzing.
 step_fuzz_packet() {
     install_fuzzer
-    cargo +nightly fuzz build --sanitizer none packet
+    cargo fuzz build --sanitizer none packet
     run_fuzzer packet
 }
 
 install_fuzzer() {
-    rustup toolchain list | grep '^nightly' >/dev/null || rustup toolchain install nightly --profile minimal
     # It only starts other programs, so optimising it would take longer than all that it does here.
     command -v cargo-fuzz >/dev/null || cargo install cargo-fuzz --locked --debug
 }
@@ -128,7 +127,7 @@ run_fuzzer() { # TARGET CARGO-FLAG...
     # Hardly two runs have the same hit counts, so only the set of edges reached counts.
     if [ "$target" = node ]; then search=(-use_counters=0 -len_control=0 -max_len=256); fi
     # A backtrace would push the finding out of the end of the log.
-    if ! RUST_BACKTRACE=0 cargo +nightly fuzz run --sanitizer none "${@:2}" "$target" "$found" "$PWD/fuzz/corpus/$target" \
+    if ! RUST_BACKTRACE=0 cargo fuzz run --sanitizer none "${@:2}" "$target" "$found" "$PWD/fuzz/corpus/$target" \
         "${captured[@]}" -- "${search[@]}" -seed=1 -max_total_time=20 -rss_limit_mb=256 -print_final_stats=1 >"$found.log" 2>&1; then
         tail -40 "$found.log"
         fail "fuzzing $target failed"

@@ -19,7 +19,7 @@ jobs:
     timeout-minutes: 120
     # The script installs Debian's packages as root, and its tests create network namespaces and mount file systems.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5
@@ -33,7 +33,7 @@ jobs:
           cache: false
       - uses: actions/setup-node@v5
         with:
-          node-version: lts/*
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
       - uses: actions/cache@v4
         with:
