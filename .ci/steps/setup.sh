@@ -13,8 +13,8 @@ DEBIAN_PACKAGES=(
 
 # Installs Rust's components, and as root on Debian the missing packages.
 step_tools() {
-    rustup component add rustfmt clippy
-    rustup target add thumbv7em-none-eabihf wasm32-unknown-unknown
+    rustup component add rustfmt clippy rust-src
+    rustup target add wasm32-unknown-unknown
 
     local modules=()
     python3 -c 'import ensurepip' 2>/dev/null || modules+=(:python3-venv)
