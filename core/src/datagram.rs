@@ -56,8 +56,8 @@ pub struct Datagram {
     /// Reason for which the datagram was sent.
     pub cause: Cause,
     /// The rumours in the datagram with the number of copies of each, in order of appearance.
-    rumors: SmallVec<[(ShortId, u32); 4]>,
-    controls: SmallVec<[TreeControl; 4]>,
+    rumors: SmallVec<(ShortId, u32), 4>,
+    controls: SmallVec<TreeControl, 4>,
     pieces: u32,
     pub(crate) bundled: u32,
     pub(crate) is_retransmission: bool,

@@ -36,14 +36,9 @@ impl Digest {
 
 /// Hash of a key with the version of its value.
 pub(crate) fn hash_entry(key: &[u8], version: VisibleVersion) -> u64 {
-    let mut bytes = SmallVec::<[u8; 128]>::new();
-    bytes.extend_from_slice(&concat_bytes([
-        version.at,
-        version.writer,
-        version.added,
-        version.expires,
-    ]));
-    bytes.extend_from_slice(key);
+    let mut bytes = SmallVec::<u8, 128>::new();
+    bytes.extend(concat_bytes([version.at, version.writer, version.added, version.expires]));
+    bytes.extend(key);
     hash_bytes(&bytes)
 }
 

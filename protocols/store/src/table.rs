@@ -26,7 +26,7 @@ use crate::segments::Segments;
 pub const KEY_OVERHEAD: usize = 88;
 
 /// The dots of an item, which identify its writes by writer and sequence number. Most items have one or two.
-pub(crate) type Dots = SmallVec<[Dot; 2]>;
+pub(crate) type Dots = SmallVec<Dot, 2>;
 
 /// Table of all items. A row never moves, so that its index can serve as a cursor.
 #[derive(Clone, Debug)]

@@ -32,7 +32,7 @@ fn settings_survive_json_toml_and_a_compact_format() {
         let json = serde_json::to_string(&config).unwrap();
         assert_eq!(serde_json::from_str::<Config>(&json).unwrap(), config);
         assert_eq!(toml::from_str::<Config>(&toml::to_string(&config).unwrap()).unwrap(), config);
-        let bytes = postcard::to_stdvec(&config).unwrap();
+        let bytes = postcard::to_vec(&config).unwrap();
         assert_eq!(postcard::from_bytes::<Config>(&bytes).unwrap(), config);
     }
 }
@@ -113,7 +113,7 @@ fn names_are_text_where_they_can_be_and_are_checked() {
         let name = NodeName::new(bytes).unwrap();
         assert_eq!(to_value(&name).unwrap(), json);
         assert_eq!(from_value::<NodeName>(json).unwrap(), name);
-        let compact = postcard::to_stdvec(&name).unwrap();
+        let compact = postcard::to_vec(&name).unwrap();
         assert_eq!(postcard::from_bytes::<NodeName>(&compact).unwrap(), name);
     }
     for (json, reason) in [(json!(""), "empty"), (json!("x".repeat(256)), "at most 255 bytes")] {
@@ -130,7 +130,7 @@ async fn a_member_shows_its_tags_and_is_restored_exactly() {
     assert_eq!(ada.call(|node, _| to_value(node.local())).unwrap(), json);
     assert_eq!([&json["name"], &json["state"], &json["tags"]["role"]], ["ada", "alive", "web"]);
     assert_eq!(from_value::<OwnedMember>(json.clone()).unwrap(), member);
-    let compact = postcard::to_stdvec(&member).unwrap();
+    let compact = postcard::to_vec(&member).unwrap();
     assert_eq!(postcard::from_bytes::<OwnedMember>(&compact).unwrap(), member);
 
     json["tags"]["role"] = json!("db");

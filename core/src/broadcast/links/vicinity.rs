@@ -93,7 +93,7 @@ pub(crate) struct Measured<'a> {
 }
 
 /// Link messages to send, each with the recipient.
-pub(crate) type LinkMessages = SmallVec<[(MemberId, LinkStep); 4]>;
+pub(crate) type LinkMessages = SmallVec<(MemberId, LinkStep), 4>;
 
 #[derive(Debug, Default)]
 pub(crate) struct Vicinity {
@@ -266,7 +266,7 @@ impl Vicinity {
     /// because links in different directions spread broadcasts better. The round-trip time decides the rest.
     fn nearest<'a>(&self, measured: &'a [Measured<'a>]) -> Option<(bool, &'a Measured<'a>)> {
         let linked = measured.iter().filter(|other| self.links.contains_key(&other.member));
-        let linked: SmallVec<[&Measured<'_>; NEAR_LINKS_MAX]> = linked.collect();
+        let linked: SmallVec<&Measured<'_>, NEAR_LINKS_MAX> = linked.collect();
         let is_beside = |new: &Measured<'_>| {
             linked.iter().any(|other| other.at.distance(new.at) * 3 < new.rtt.min(other.rtt))
         };
@@ -289,7 +289,7 @@ impl Vicinity {
         {
             self.refused.pop_front();
         }
-        let mut silent = SmallVec::<[MemberId; 4]>::new();
+        let mut silent = SmallVec::<MemberId, 4>::new();
         for (&member, link) in &mut self.links {
             let within = if link.is_agreed { LINK_TTL } else { ANSWER_TIMEOUT };
             if now.saturating_since(link.confirmed_at) > within {

@@ -68,12 +68,12 @@ pub(crate) struct Digest {
 /// Control messages that wait for a recipient.
 #[derive(Debug, Default)]
 pub(crate) struct Pending {
-    pub(crate) prunes: SmallVec<[u8; 4]>,
+    pub(crate) prunes: SmallVec<u8, 4>,
     /// Grafts that also request the payload.
-    pub(crate) grafts: SmallVec<[(u8, ShortId); 2]>,
+    pub(crate) grafts: SmallVec<(u8, ShortId), 2>,
     /// Grafts that switch to a faster link for future rumours, and do not request the current payload.
-    pub(crate) swaps: SmallVec<[(u8, ShortId); 2]>,
-    pub(crate) unwanted: SmallVec<[ShortId; 2]>,
+    pub(crate) swaps: SmallVec<(u8, ShortId), 2>,
+    pub(crate) unwanted: SmallVec<ShortId, 2>,
     pub(crate) pulls: Vec<ShortId>,
     /// The answer to a digest: the listed ids that this node lacks. An empty list is also an answer.
     pub(crate) lacking: Option<Vec<ShortId>>,

@@ -59,7 +59,7 @@ pub(crate) struct Missing {
     pub(crate) tree: u8,
     /// The member that reported the rumour first. The entry counts against that member's share.
     named_by: SocketAddr,
-    holders: SmallVec<[Holder; 2]>,
+    holders: SmallVec<Holder, 2>,
     due: Instant,
     /// The member that was asked last.
     asked: Option<SocketAddr>,

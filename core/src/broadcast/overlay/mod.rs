@@ -216,9 +216,9 @@ impl Overlay {
         &mut self,
         table: &Table,
         me: MemberId,
-    ) -> SmallVec<[SocketAddr; 8]> {
+    ) -> SmallVec<SocketAddr, 8> {
         let live = self.links.live(table, me);
-        let ids: SmallVec<[LinkId; 8]> = self.links.iter().map(|(id, _)| id).collect();
+        let ids: SmallVec<LinkId, 8> = self.links.iter().map(|(id, _)| id).collect();
         let mut newly_live = SmallVec::new();
         for id in ids {
             let Some(link) = self.links.get_mut(id) else { continue };

@@ -63,7 +63,7 @@ struct SentDigest {
 #[derive(Debug, Default)]
 pub(crate) struct Digests {
     /// Digests of the last tick.
-    sent: SmallVec<[SentDigest; 2]>,
+    sent: SmallVec<SentDigest, 2>,
     /// Number of gossip ticks that have run with repair enabled.
     pub(crate) ticks: u32,
     /// The target of the last probe that carried a whole digest. `None` once the digest has been answered.
@@ -73,7 +73,7 @@ pub(crate) struct Digests {
     /// Number of whole digests that were answered.
     comparisons: u32,
     /// `Some` while ticks must send whole digests. Holds their latest recipients, newest first.
-    whole: Option<SmallVec<[SocketAddr; 4]>>,
+    whole: Option<SmallVec<SocketAddr, 4>>,
     /// Time of the last datagram of any kind.
     datagram_at: Instant,
     /// Whether this node received nothing for an unusually long time, and has not had a whole digest answered since.
@@ -255,7 +255,7 @@ impl Overlay {
         if epidemic.exchange == Exchange::Pull {
             ids.clear();
         }
-        self.digests.probed = Some(to).filter(|_| answer);
+        self.digests.probed = answer.then_some(to);
         Some(Digest { answer, whole: true, entries: self.with_trees(&ids) })
     }
 

@@ -229,7 +229,7 @@ impl Overlay {
             links.difference(broadcast.known_by).without(successor).without(broadcast.parent);
         let is_candidate =
             |link: &LinkId| self.links.get(*link).is_some_and(|l| l.kind != Kind::Floor);
-        let candidates: SmallVec<[LinkId; 16]> = others.iter().filter(is_candidate).collect();
+        let candidates: SmallVec<LinkId, 16> = others.iter().filter(is_candidate).collect();
         if !candidates.is_empty() {
             few.insert(candidates[self.digests.ticks as usize % candidates.len()]);
         }

@@ -37,7 +37,7 @@ pub(super) fn is_peer(table: &Table, me: MemberId, member: MemberId) -> bool {
 }
 
 /// The parts of a divided span.
-pub(super) type Spans = SmallVec<[Span; 18]>;
+pub(super) type Spans = SmallVec<Span, 18>;
 
 /// A snapshot of the live members that support the relay route, without this node.
 #[derive(Debug, Default)]

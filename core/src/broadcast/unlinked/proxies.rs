@@ -38,7 +38,7 @@ struct Proxy {
 }
 
 /// The proxies of a member, by descending weight.
-type Pair = SmallVec<[Proxy; PROXIES]>;
+type Pair = SmallVec<Proxy, PROXIES>;
 
 /// An obligation of this node to send `client` the cached rumours that arrived before the time `before`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,8 +136,8 @@ fn heaviest(
     of: impl Iterator<Item = MemberId>,
     plain: &[u8],
     table: &Table,
-) -> SmallVec<[MemberId; PROXIES]> {
-    let mut best: SmallVec<[(u128, MemberId); PROXIES + 1]> = SmallVec::new();
+) -> SmallVec<MemberId, PROXIES> {
+    let mut best: SmallVec<(u128, MemberId), { PROXIES + 1 }> = SmallVec::new();
     for id in of {
         let Some(record) = table.get(id) else { continue };
         let weight = weight(record.name.as_bytes(), plain);

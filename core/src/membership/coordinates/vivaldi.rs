@@ -173,7 +173,7 @@ impl Coordinate {
 
 /// The last round trips to one member, in microseconds.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RecentRoundTrips(SmallVec<[u32; LEAST_OF]>);
+pub(crate) struct RecentRoundTrips(SmallVec<u32, LEAST_OF>);
 
 impl RecentRoundTrips {
     /// Records `rtt`, and returns the median of the latest samples. The median filters out a single slow answer.
@@ -183,7 +183,7 @@ impl RecentRoundTrips {
         }
         self.0.push(u32::try_from(rtt.as_micros()).unwrap_or(u32::MAX));
         let last = self.0.iter().rev().take(MEDIAN_OF);
-        let mut sorted: SmallVec<[u32; MEDIAN_OF]> = last.copied().collect();
+        let mut sorted: SmallVec<u32, MEDIAN_OF> = last.copied().collect();
         sorted.sort_unstable();
         Duration::from_micros(sorted[sorted.len() / 2].into())
     }

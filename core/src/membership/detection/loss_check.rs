@@ -38,7 +38,7 @@ pub(crate) struct LossCheck {
     target: MemberId,
     sent: usize,
     /// The pings that have no ack yet. A late ack counts too, so that a slow member does not look lossy.
-    unanswered: SmallVec<[SeqNo; PINGS_MAX]>,
+    unanswered: SmallVec<SeqNo, PINGS_MAX>,
 }
 
 /// Next action of a loss check.

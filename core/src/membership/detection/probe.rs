@@ -42,9 +42,9 @@ pub(crate) struct Probe {
     /// Number of relays that are [responders](super::responders).
     responders: usize,
     phase: ProbePhase,
-    relays: SmallVec<[AskedRelay; 4]>,
+    relays: SmallVec<AskedRelay, 4>,
     /// Source addresses of nacks that match no member. They are kept so that each source counts only once.
-    unknown_nack_sources: SmallVec<[SocketAddr; 4]>,
+    unknown_nack_sources: SmallVec<SocketAddr, 4>,
     /// The stream of the fallback ping, if one was opened.
     pub(crate) stream: Option<StreamId>,
     /// Whether the member answered over the stream.

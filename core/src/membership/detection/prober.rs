@@ -43,7 +43,7 @@ const BLAMELESS_SCORE_MAX: u32 = 2;
 pub(crate) struct Prober {
     round: Round,
     /// At most one regular probe, and the extra probes. No two have the same target.
-    probes: SmallVec<[Probe; 1]>,
+    probes: SmallVec<Probe, 1>,
     responders: Responders,
     pub(crate) awareness: Awareness,
     reception: Reception,
@@ -212,7 +212,7 @@ impl Membership {
 
     pub(crate) fn run_probe(&mut self, cx: &mut Context, streams: &mut Streams) {
         let steps = self.prober.probes.iter().map(|probe| (probe.seq, probe.due(cx.now)));
-        for (seq, step) in steps.collect::<SmallVec<[_; 4]>>() {
+        for (seq, step) in steps.collect::<SmallVec<_, 4>>() {
             match step {
                 ProbeStep::Wait => {}
                 ProbeStep::ProbeIndirectly => self.probe_indirectly(cx, streams, seq),

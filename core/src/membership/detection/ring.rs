@@ -7,7 +7,7 @@ use crate::membership::table::{Order, Record, Table};
 use crate::rng::Rng;
 
 /// A random selection of a few members, such as the targets of a gossip tick or the relays of a probe.
-pub(crate) type Draw = SmallVec<[MemberId; 8]>;
+pub(crate) type Draw = SmallVec<MemberId, 8>;
 
 /// The position in SWIM's round-robin probe order. Each live member is probed once per round.
 #[derive(Debug, Default)]
@@ -116,7 +116,7 @@ pub(crate) fn sample(
 
 /// Samples by shuffling the whole list, for lists so short that random draws often miss a member.
 fn sample_all(k: usize, list: impl Pool, rng: &mut Rng, passes: impl Fn(MemberId) -> bool) -> Draw {
-    let mut shuffled: SmallVec<[MemberId; 64]> =
+    let mut shuffled: SmallVec<MemberId, 64> =
         (0..list.len()).map(|index| list.at(index)).collect();
     rng.shuffle(&mut shuffled);
     shuffled.into_iter().filter(|&id| passes(id)).take(k).collect()

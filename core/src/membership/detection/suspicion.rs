@@ -22,7 +22,7 @@ pub(crate) struct Suspicion {
     /// Number of confirmations that shorten the timeout to the minimum.
     expected: u32,
     /// The first accuser, if a member, and the members that confirmed.
-    accusers: SmallVec<[MemberId; 4]>,
+    accusers: SmallVec<MemberId, 4>,
     confirmations: u32,
 }
 

@@ -106,7 +106,7 @@ impl SteadyView {
     /// Returns whether a member has enough strikes, from enough accusers, to be excluded.
     fn is_lossy(&self, cx: &Context, member: MemberId, live: usize) -> bool {
         let Some(history) = self.0.get(&member) else { return false };
-        let mut accusers: SmallVec<[_; STRIKES_MAX]> =
+        let mut accusers: SmallVec<_, STRIKES_MAX> =
             history.accusers(cx.now, window(&cx.params)).collect();
         let strikes = accusers.len();
         accusers.sort_unstable();

@@ -195,7 +195,7 @@ impl IrohSide {
     }
 
     fn send(&mut self, from: usize, to: usize, message: Message<usize>) {
-        let encoded = postcard::to_allocvec(&message).expect("a message can be encoded");
+        let encoded = postcard::to_vec(&message).expect("a message can be encoded");
         if let MessageKind::Data = message.kind() {
             self.tally.borrow_mut().copy(number_in(&encoded), from, to);
         }

@@ -29,7 +29,7 @@ pub use simple_dns::RCODE;
 pub use zone::{Distances, Zone};
 
 use queried_name::QueriedName;
-use query::{ParsableQuery, Query};
+use query::Query;
 use records::LookupResult;
 use response::ResponseEncoder;
 
@@ -59,8 +59,7 @@ impl Zone<'_> {
     /// Answers a query. `seed` determines the random order of services.
     #[must_use]
     pub fn answer(&self, message: &[u8], transport: Transport, seed: u64) -> Answer {
-        let known = ParsableQuery::new(message);
-        let question = match Query::decode(&known.message) {
+        let question = match Query::decode(message) {
             Ok(question) => question,
             Err(None) => return Answer::Ignore,
             Err(Some(code)) => return Answer::Message(refuse(message, code)),
@@ -78,7 +77,7 @@ impl Zone<'_> {
             let records = core::mem::take(records);
             return Answer::ForeignAlias(ForeignAlias { records, name, record_type });
         }
-        Answer::Message(known.restore(reply.write(found, self)))
+        Answer::Message(reply.write(found, self))
     }
 
     /// Answers a query whose outcome was a [`ForeignAlias`]. `response` is that of another server to

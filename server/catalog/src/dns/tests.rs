@@ -84,8 +84,12 @@ fn query<'a>(name: &'a str, kind: TYPE, room: Option<u16>) -> Packet<'a> {
     packet.set_flags(PacketFlag::RECURSION_DESIRED);
     let (name, class) = (Name::new(name).unwrap(), QCLASS::CLASS(CLASS::IN));
     packet.questions.push(Question::new(name, QTYPE::TYPE(kind), class, false));
-    *packet.opt_mut() =
-        room.map(|udp_packet_size| OPT { opt_codes: vec![], udp_packet_size, version: 0 });
+    *packet.opt_mut() = room.map(|udp_packet_size| OPT {
+        opt_codes: vec![],
+        udp_packet_size,
+        version: 0,
+        flags: 0,
+    });
     packet
 }
 
@@ -235,7 +239,7 @@ fn unknown_names_and_missing_records_have_different_answers() {
     for name in ["web.service.consul", "service.consul", "berlin.consul", "_tcp.service.consul"] {
         assert_eq!(ask(&zone, name, TYPE::AAAA), (RCODE::NoError, vec![]), "{name}");
     }
-    // The parser does not know this type.
+    // This type has no name.
     let message =
         query("web.service.consul", TYPE::Unknown(65_280), None).build_bytes_vec().unwrap();
     let Answer::Message(reply) = zone.zone().answer(&message, Transport::Udp, 0) else {

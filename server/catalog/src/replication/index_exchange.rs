@@ -120,7 +120,7 @@ impl IndexExchange {
     ) -> OutgoingMessage {
         let (base, state) = (builder.indexes().base, lists ^ builder.members_hash());
         let message = IndexMessage { from: self.own_name.clone(), base, state, body };
-        let bytes = postcard::to_stdvec(&message).expect("a vector takes all bytes");
+        let bytes = postcard::to_vec(&message).expect("a vector takes all bytes");
         OutgoingMessage::direct(to, bytes, false)
     }
 }
@@ -266,7 +266,7 @@ mod tests {
             let mut node = TestNode::new("a");
             let body = IndexBody::Sums { groups: u16::MAX, sums: vec![(0, sum)] };
             let state = node.builder.members_hash();
-            let mut bytes = postcard::to_stdvec(&IndexMessage { from: "b".into(), base, state, body }).unwrap();
+            let mut bytes = postcard::to_vec(&IndexMessage { from: "b".into(), base, state, body }).unwrap();
             if let Some(there) = bytes.get_mut(at) {
                 *there = byte;
             }

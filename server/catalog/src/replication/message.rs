@@ -52,7 +52,7 @@ pub(super) enum DirectMessage {
 
 impl Message {
     pub(super) fn to_bytes(&self) -> Vec<u8> {
-        postcard::to_stdvec(self)
+        postcard::to_vec(self)
             .expect("a vector grows, and these types have no lengths that are unknown")
     }
 

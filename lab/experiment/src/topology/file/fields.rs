@@ -12,7 +12,7 @@ const FIELD_LEN_MAX: usize = 4 * NAME_LEN_MAX;
 pub(super) const FIELDS_MAX: usize = NODES_MAX + 2;
 
 /// Fields of a line. Most lines have few.
-pub(super) type Fields<'a> = SmallVec<[Cow<'a, str>; 4]>;
+pub(super) type Fields<'a> = SmallVec<Cow<'a, str>, 4>;
 
 /// Splits at any number of separators. Quotes and brackets keep a field together, and a dictionary at the end is a
 /// single field.
