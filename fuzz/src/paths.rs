@@ -108,7 +108,7 @@ fn measured_world() -> (World, Vec<[u8; 2]>) {
     }
     send(&mut world, FRIEND, &[SURVEY, &[0; 4]].concat());
     let vector = find_sent(&world, FRIEND, VECTOR).expect("a member's survey is answered");
-    let entries = vector[4..].chunks_exact(STOP_LEN).take(LANDMARKS);
+    let entries = vector[4..].as_chunks::<STOP_LEN>().0.iter().take(LANDMARKS);
     let prefixes: Vec<_> = entries.map(|entry| [entry[1], entry[2]]).collect();
     assert_eq!(BTreeSet::from_iter(&prefixes).len(), LANDMARKS, "the vector lists each landmark");
     (world, prefixes)
@@ -116,7 +116,8 @@ fn measured_world() -> (World, Vec<[u8; 2]>) {
 
 /// Replaces the placeholders in the stops of a subtree, or in the entries of a vector, which have the same length.
 fn fill_in(list: &mut [u8], prefixes: &[[u8; 2]]) {
-    for stop in list.chunks_exact_mut(STOP_LEN).filter(|stop| stop[1] == PLACEHOLDER) {
+    for stop in list.as_chunks_mut::<STOP_LEN>().0.iter_mut().filter(|stop| stop[1] == PLACEHOLDER)
+    {
         let prefix = prefixes[usize::from(stop[2]) % prefixes.len()];
         stop[1..3].copy_from_slice(&prefix);
     }

@@ -30,12 +30,12 @@ function put(text) {
 /** In milliseconds, the end is when the native one had come to its own. */
 function hashOf(link, isMatching, end) {
   put(link);
-  const stage = core.open(isMatching);
+  const stage = core.open_stage(isMatching);
   // In pieces, as the page does it.
   for (let ms = 0; ms < end + 500; ms += 500) while (core.advance(stage, Math.min(ms, end), 1000) > 0);
   const place = core.hash(stage);
   const hash = Buffer.from(core.memory.buffer, place, core.answer_len()).toString();
-  core.close(stage);
+  core.close_stage(stage);
   return hash;
 }
 

@@ -82,7 +82,6 @@ impl<'a> Inventory<'a> {
     }
 
     /// The fingerprints, in the order of the wire.
-    #[must_use]
     pub fn fingerprints(&self) -> impl ExactSizeIterator<Item = Fingerprint> + use<'a> {
         self.fingerprints.iter().map(|&[a, b, c, d, e, f]| Fingerprint {
             name_key: u32::from_be_bytes([a, b, c, d]),

@@ -509,8 +509,9 @@ impl<'a> PacketWriter<'a> {
         let header = &mut self.out.written_mut()[self.body..];
         header[0] = MessageType::COMPOUND.0;
         header[1] = u8::try_from(lengths.len()).unwrap_or(u8::MAX);
-        for (slot, length) in header[COMPOUND_OVERHEAD..].chunks_exact_mut(2).zip(lengths) {
-            slot.copy_from_slice(&length.to_be_bytes());
+        for (slot, length) in header[COMPOUND_OVERHEAD..].as_chunks_mut().0.iter_mut().zip(lengths)
+        {
+            *slot = length.to_be_bytes();
         }
     }
 }

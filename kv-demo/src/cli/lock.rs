@@ -58,11 +58,10 @@ pub(crate) struct LockArgs {
 impl LockArgs {
     /// Returns whether this process is a helper that another `kv-demo lock` has started.
     pub(crate) const fn is_helper(&self) -> bool {
-        #[cfg(target_os = "linux")]
-        if self.part.is_some() {
-            return true;
+        cfg_select! {
+            target_os = "linux" => self.part.is_some(),
+            _ => false,
         }
-        false
     }
 
     /// Explains why the command fails, if servers of another kind answer at the given addresses.

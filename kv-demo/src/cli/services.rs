@@ -199,11 +199,10 @@ pub(crate) struct RunArgs {
 impl RunArgs {
     /// Returns whether this process is a helper that `run` has started.
     pub(crate) const fn is_helper(&self) -> bool {
-        #[cfg(target_os = "linux")]
-        if self.part.is_some() {
-            return true;
+        cfg_select! {
+            target_os = "linux" => self.part.is_some(),
+            _ => false,
         }
-        false
     }
 
     pub(crate) fn run(&self) -> Result<ExitStatus, RunError> {

@@ -25,7 +25,7 @@ function answer(place) {
 class Stage {
   constructor(plan, mode) {
     put(plan);
-    this.number = core.open(mode === "matching" ? 1 : 0);
+    this.number = core.open_stage(mode === "matching" ? 1 : 0);
     if (this.number < 0) throw new Error(answer(core.complaint()));
   }
 
@@ -71,7 +71,7 @@ class Stage {
   }
 
   close() {
-    core.close(this.number);
+    core.close_stage(this.number);
   }
 }
 

@@ -235,8 +235,8 @@ impl Sheet {
     /// Indices of the remaining columns, grouped.
     fn groups(&self) -> Vec<Vec<usize>> {
         let mut groups: Vec<Vec<usize>> = Vec::new();
-        for index in self.keys..self.columns.len() {
-            let Column { name, blanks, .. } = self.columns[index];
+        for (index, &Column { name, blanks, .. }) in self.columns.iter().enumerate().skip(self.keys)
+        {
             match groups.last_mut() {
                 Some(group) if blanks < 2 || name.is_empty() => group.push(index),
                 _ => groups.push(vec![index]),

@@ -108,7 +108,8 @@ fn settings_need_neither_the_http_server_nor_the_database() {
 
 #[test]
 fn the_protocols_need_no_runtime_and_no_socket() {
-    let (of_protocols, of_tokio) = (reachable_crates("rumormill-cluster"), reachable_crates("rumormill-tokio"));
+    let (of_protocols, of_tokio) =
+        (reachable_crates("rumormill-cluster"), reachable_crates("rumormill-tokio"));
     for name in ["tokio", "socket2", "getrandom", "rumormill-net"] {
         assert!(of_tokio.contains(name), "rumormill-tokio no longer uses {name}: update this list");
         assert!(!of_protocols.contains(name), "rumormill-cluster depends on {name}");

@@ -149,7 +149,7 @@ impl Uplink {
 
     /// The capacity in bytes per second, or `None` until a burst has shown it.
     pub(super) fn estimate(&self) -> Option<u64> {
-        let young = Some(self.young).filter(|_| self.old.is_some() || self.samples >= SAMPLES_MIN);
+        let young = (self.old.is_some() || self.samples >= SAMPLES_MIN).then_some(self.young);
         young.max(self.old)
     }
 

@@ -101,24 +101,22 @@ fn run_plans(
     folder::write_setup(&options.out, &setup)?;
     folder::write_graphs(&options.out, &options.graphs)?;
     let bar = progress_bar(plans.len());
-    let figures;
-    let floods;
-    match options.place {
+    let (figures, floods) = match options.place {
         Place::Processes | Place::Delayed(_) => {
             let mut process_hosts = open_hosts(program, options, &bar)?;
-            floods = match options.place.delay() {
+            let floods = match options.place.delay() {
                 Some(delay) => delays_floods(options, delay),
                 None => calibrate_all(&mut process_hosts, options, &bar)?,
             };
             let batch = Batch { options, floods: &floods, bar: &bar };
-            figures = batch.run_in_turn(&mut process_hosts, plans)?;
+            (batch.run_in_turn(&mut process_hosts, plans)?, floods)
         }
         Place::World(world) => {
-            floods = delays_floods(options, world.delay);
+            let floods = delays_floods(options, world.delay);
             let batch = Batch { options, floods: &floods, bar: &bar };
-            figures = batch.run_side_by_side(world, plans)?;
+            (batch.run_side_by_side(world, plans)?, floods)
         }
-    }
+    };
     if options.go_on == Continue::Finished {
         // The folder may contain more runs than requested this time.
         folder::write_floods(&options.out, &merged(folder::read_floods(&options.out), floods))?;

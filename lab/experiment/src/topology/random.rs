@@ -41,8 +41,7 @@ fn pairing(nodes: usize, degree: usize, rng: &mut Chance) -> Option<Neighbors> {
     while !ends.is_empty() {
         rng.shuffle(&mut ends);
         let mut left = Vec::new();
-        for pair in ends.chunks_exact(2) {
-            let (a, b) = (pair[0], pair[1]);
+        for &[a, b] in ends.as_chunks().0 {
             if a == b || neighbors[a].contains(&b) {
                 left.extend([a, b]);
             } else {

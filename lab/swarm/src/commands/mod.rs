@@ -297,7 +297,6 @@ const fn exit_code(violation: &Violation) -> u8 {
 }
 
 /// Runs the command line.
-#[must_use]
 pub fn main() -> ExitCode {
     match Cli::parse().command {
         Command::Run(args) => run(args),

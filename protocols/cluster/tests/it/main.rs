@@ -1,5 +1,7 @@
 //! The protocols among members in the simulator, without any other runtime.
 
+#![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
+
 mod example;
 mod fuzzed;
 mod machines;

@@ -1,7 +1,7 @@
 //! Maps, counters, readiness and the handoff.
 
 use rumormill::{Config, LEAVE_LIMIT};
-use rumormill_cluster::{Bytes, MapError, ProtocolEvent, RestoredMap};
+use rumormill_cluster::{Bytes, MapError, ProtocolEvent, Protocols, RestoredMap};
 use rumormill_sim::ProcessId;
 
 use crate::members::{MINUTE, Members, SECOND};
@@ -185,7 +185,7 @@ fn an_heir_reports_the_loss_of_a_removal_unless_the_entry_was_owned() {
             protocols.leave(node, time, LEAVE_LIMIT);
         });
         members.0.run_for(LEAVE_LIMIT);
-        members.call(0, |protocols, node, time| protocols.hand_off(node, time));
+        members.call(0, Protocols::hand_off);
         members.0.run_for(SECOND);
         assert_eq!(members.call(0, |it, _, _| it.check_handoff()).is_ok(), is_owned);
     }

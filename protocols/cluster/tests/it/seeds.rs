@@ -1,6 +1,7 @@
 //! When a member waits for a seed, whoever has given that seed to its node.
 
 use rumormill::{Config, LEAVE_LIMIT};
+use rumormill_cluster::Protocols;
 use rumormill_sim::ProcessId;
 
 use crate::maps::{is_ready, open};
@@ -41,7 +42,7 @@ fn a_seed_counts_that_a_runtime_has_given_to_the_node() {
 fn an_expected_seed_that_turns_out_to_be_the_member_itself_ends_the_wait() {
     let mut members = start_cut_off();
     let own = members.0.addr(ProcessId::FIRST);
-    members.call(0, |protocols, node, time| protocols.expect_seed(node, time));
+    members.call(0, Protocols::expect_seed);
     members.0.run_for(MINUTE);
     expect_waiting(&mut members, true);
     members.call(0, |_, node, time| node.join(time.now, &[own]));

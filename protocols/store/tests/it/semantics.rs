@@ -43,8 +43,8 @@ fn a_later_end_holds_for_a_value_that_was_still_on_its_way() {
     world.nodes[1].side = 0;
     world.meet();
     world.run_until_equal(5_000).unwrap();
-    for node in 0..3 {
-        let store = world.nodes[node].replica.store();
+    for node in &world.nodes {
+        let store = node.replica.store();
         let ends = ["new", "old", "count", "later"].map(|key| store.expires(key.as_bytes()));
         let end = Some(Some(now.wall_ms + 60_000));
         assert_eq!(ends, [end, end, end, Some(None)]);
@@ -77,8 +77,8 @@ fn an_expected_end_holds_for_a_value_that_comes_without_one() {
 #[test]
 fn increments_of_all_nodes_add_up() {
     let mut world = World::new(2, 4);
-    for node in 0..4 {
-        world.nodes[node].side = node as u64;
+    for (node, side) in world.nodes.iter_mut().zip(0..) {
+        node.side = side;
     }
     world.meet();
     for round in 0..10 {
@@ -365,10 +365,10 @@ fn full_caches_that_are_all_written_to_at_once_take_every_write_and_become_equal
     const MAX: usize = 200_000;
     let mut world = World::new(5, 3);
     let limits = Limits { bytes_max: MAX, when_full: FullPolicy::Evict };
-    for node in 0..3 {
-        let origin = kv_store::Origin { name: name(node).into(), generation: EPOCH_MS };
+    for (index, node) in world.nodes.iter_mut().enumerate() {
+        let origin = kv_store::Origin { name: name(index).into(), generation: EPOCH_MS };
         let store = Store::new(origin, limits, [1; 16]);
-        world.nodes[node].replica = kv_store::Replica::new(store, [1; 16]);
+        node.replica = kv_store::Replica::new(store, [1; 16]);
     }
     world.meet();
     let make_room = |world: &mut World, node: usize| {

@@ -47,7 +47,7 @@ async fn serve(host: &str, trace: Trace) {
     };
     let write = async {
         let mut ticks = interval(SECOND / 2);
-        for round in 0_u32.. {
+        for round in 0..=u32::MAX {
             ticks.tick().await;
             // All members write the same keys, so their clocks decide.
             map.set(&format!("key-{}", round % 7), format!("{host} {round}")).unwrap();

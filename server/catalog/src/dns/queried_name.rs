@@ -139,7 +139,7 @@ fn reverse(name: &str) -> Option<IpAddr> {
     let are_digits = digits.split('.').all(|digit| digit.len() == 1);
     let digits: String = digits.rsplit('.').collect();
     let addr = address(&digits).filter(|_| are_digits)?;
-    Some(addr.to_canonical()).filter(|_| digits.len() == 32)
+    (digits.len() == 32).then_some(addr.to_canonical())
 }
 
 #[cfg(test)]

@@ -3,7 +3,6 @@
 use std::fmt::Write as _;
 
 use bytes::Bytes;
-use redb::{ReadableDatabase as _, ReadableTable as _};
 use rumormill::codec::{Reader, Write as _};
 
 use super::*;

@@ -130,7 +130,6 @@ impl Signal {
 ///
 /// An exit code cannot stand in for the signal. At Ctrl-C, a shell stops its script only if the signal has killed the
 /// running command. After the exit code 130 the script would go on, and might delete older backups.
-#[must_use]
 pub fn exit_as(status: ExitStatus) -> ExitCode {
     #[cfg(unix)]
     let signal = std::os::unix::process::ExitStatusExt::signal(&status);

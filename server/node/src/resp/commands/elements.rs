@@ -14,7 +14,7 @@ pub(super) fn hset(words: &[Bytes], _: &mut Session, env: &mut CommandEnv<'_>) -
     let (pairs, rest) = words[2..].as_chunks::<2>();
     let elements: Vec<_> =
         pairs.iter().map(|[name, value]| (name, ElementUpdate::Put(value))).collect();
-    add(words, CollectionKind::Hash, Some(elements).filter(|_| rest.is_empty()), env)
+    add(words, CollectionKind::Hash, rest.is_empty().then_some(elements), env)
 }
 
 pub(super) fn sadd(words: &[Bytes], _: &mut Session, env: &mut CommandEnv<'_>) -> Outcome {

@@ -114,7 +114,7 @@ impl fmt::Display for Url {
 fn basic_credentials(user: &str) -> Option<HeaderValue> {
     let (name, password) = user.split_once(':').unwrap_or((user, ""));
     let pair: Vec<u8> =
-        percent_decode_str(name).chain([b':']).chain(percent_decode_str(password)).collect();
+        percent_decode_str(name).chain(*b":").chain(percent_decode_str(password)).collect();
     let mut value = HeaderValue::from_str(&format!("Basic {}", STANDARD.encode(pair))).ok()?;
     value.set_sensitive(true);
     Some(value)

@@ -86,14 +86,14 @@ impl AddOptions {
 
     /// New score of a member; `None`: the options do not allow a change.
     fn score(self, old: Option<f64>, score: f64) -> Result<Option<f64>, Fault> {
-        let Some(old) = old else { return Ok(Some(score).filter(|_| !self.only_existing)) };
+        let Some(old) = old else { return Ok((!self.only_existing).then_some(score)) };
         let score = if self.increments { old + score } else { score };
         if score.is_nan() {
             return Err("resulting score is not a number (NaN)".into());
         }
         let is_allowed =
             !(self.only_new || self.only_greater && score <= old || self.only_less && score >= old);
-        Ok(Some(score).filter(|_| is_allowed))
+        Ok(is_allowed.then_some(score))
     }
 }
 

@@ -143,7 +143,7 @@ impl Retry {
     /// Takes back the body of an attempt of which nothing was sent.
     pub(super) fn cancel_attempt(&mut self, body: Body) {
         self.copies -= 1;
-        self.streamed_body = Some(body).filter(|_| self.kind == RequestKind::Unrepeatable);
+        self.streamed_body = (self.kind == RequestKind::Unrepeatable).then_some(body);
     }
 
     /// Interprets the response to a write.
