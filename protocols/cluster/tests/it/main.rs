@@ -1,6 +1,6 @@
 //! The protocols among members in the simulator, without any other runtime.
 
-#![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
+#![allow(clippy::unwrap_used, reason = "this is test code")]
 
 mod example;
 mod fuzzed;
