@@ -211,13 +211,14 @@ def leader_of(api):
 
 def compare(crowd, leader):
     """measures both sizes in turns, and prints them; whether they are good enough"""
-    longest, noise, runs = multiprocessing.Value('d', 0), multiprocessing.Value('d', 0), multiprocessing.Value('i', 1)
+    forking = multiprocessing.get_context('fork')
+    longest, noise, runs = forking.Value('d', 0), forking.Value('d', 0), forking.Value('i', 1)
     most = options.clients or crowd.most
     sizes = {FEW + TURNS * options.rounds if crowd is Lock else FEW: [], most: []}
     crowds = {size: crowd(leader) for size in sizes}
     for size, it in crowds.items():
         it.gather(size)
-    other = multiprocessing.Process(target=read_keys, args=(HTTP + leader, longest, noise, runs), daemon=True)
+    other = forking.Process(target=read_keys, args=(HTTP + leader, longest, noise, runs), daemon=True)
     other.start()
     waited = noisy = 0
     for _ in range(options.rounds):

@@ -21,6 +21,7 @@ NAMES = ("a", "b", "c")
 TOGETHER = 1_000
 # How long a step may take for each million of elements, and beside that.
 STEP_S, BASE_S = 120, 20
+FORKING = multiprocessing.get_context("fork")
 
 
 class Cache(Node):
@@ -30,10 +31,10 @@ class Cache(Node):
         super().__init__(program, folder, name, "--cache", join=[seed] if seed else [])
         self.start()
         self.wait_listening(BASE_S)
-        self.slowest = multiprocessing.Value("d", 0)
+        self.slowest = FORKING.Value("d", 0)
         wait_until(lambda: self.answers("SET", f"ready-{name}", 1), "the node answers", BASE_S)
         self.clients = [
-            multiprocessing.Process(target=client, args=(self.redis_port, self.slowest), daemon=True)
+            FORKING.Process(target=client, args=(self.redis_port, self.slowest), daemon=True)
             for client in (ping, write)
         ]
         for client in self.clients:

@@ -24,7 +24,8 @@ def certify(folder, name):
     def openssl(*words):
         subprocess.run(["openssl", *words], cwd=folder, check=True, capture_output=True)
     key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "2"]
-    openssl("req", "-x509", *key, "-subj", f"/CN=authority of {name}", "-keyout", "ca.key", "-out", f"{name}-ca.pem")
+    openssl("req", "-x509", *key, "-subj", f"/CN=authority of {name}", "-addext", "keyUsage=keyCertSign",
+            "-keyout", "ca.key", "-out", f"{name}-ca.pem")
     openssl("req", *key[:-2], "-subj", f"/CN={name}", "-keyout", f"{name}.key", "-out", "request.pem")
     (folder / "names").write_text("subjectAltName=DNS:localhost,IP:127.0.0.1")
     openssl("x509", "-req", "-in", "request.pem", "-CA", f"{name}-ca.pem", "-CAkey", "ca.key", "-CAcreateserial",
