@@ -27,18 +27,23 @@ jobs:
           # Some steps build earlier releases.
           fetch-depth: 0
           persist-credentials: false
+      # The builds of actions/setup-python are for Ubuntu, and need a newer C library than this Debian has.
+      - uses: mamba-org/setup-micromamba@v2
+      - name: Install Python and GCC
+        run: |
+          micromamba create -y -q -p /opt/tools -c conda-forge "python=$(cat .python-version)" pip gcc=16 gxx=16
+          echo /opt/tools/bin >>"$GITHUB_PATH"
       - uses: actions/setup-go@v6
         with:
-          go-version: stable
+          go-version: "1.27"
           cache: false
       - uses: actions/setup-node@v5
         with:
           node-version: 26
-      - uses: mamba-org/setup-micromamba@v2
       - uses: actions/cache@v4
         with:
           path: ~/.cache/rumormill
-          key: tools-${{ hashFiles('.ci/**') }}
+          key: tools-${{ hashFiles('.ci/**', '.python-version', 'tests/requirements.txt') }}
           restore-keys: tools-
       # The checkout belongs to the runner's user, and not to the container's root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
