@@ -32,7 +32,8 @@ skip() {
 for tool in ip curl buildah promtool systemd-analyze; do
     command -v "$tool" >/dev/null || skip "no $tool: apt-get install iproute2 curl buildah prometheus systemd"
 done
-python3 -c 'import yaml' 2>/dev/null || skip "no PyYAML: apt-get install python3-yaml"
+python=$here/../tests/python.sh
+"$python" -c 'import yaml' || skip "PyYAML cannot be installed"
 [ "$(id -u)" = 0 ] || skip "network namespaces need root"
 ip netns add "$tag-out" 2>"$work/netns.err" || skip "no network namespaces ($(cat "$work/netns.err"))"
 
@@ -148,4 +149,4 @@ kill "$(node_of "$inside")"
 wait "$inside" || fail "the container does not end well"
 echo "the image runs, finds a node by its host name, and keeps its store"
 
-"$here/check.py" "$kv" "$work/metrics"
+"$python" "$here/check.py" "$kv" "$work/metrics"

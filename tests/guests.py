@@ -61,7 +61,7 @@ def enter_network() -> None:
 class Alertmanager:
     """An Alertmanager that exchanges its whole state only when it joins, so that later silences depend on gossip."""
 
-    def __init__(self, context: Context, name: str, peer: "Alertmanager | None" = None) -> None:
+    def __init__(self, context: Context, name: str, peer: Alertmanager | None = None) -> None:
         gossip_port, self.http_port = free_ports(2)
         self.gossip_address = f"{GOSSIP_HOST}:{gossip_port}"
         config = context.folder / f"{name}.yml"
@@ -117,7 +117,7 @@ class Alertmanager:
 class ConsulAgent:
     """A Consul server, or with `server` a client agent that joins that server."""
 
-    def __init__(self, context: Context, name: str, key: str, server: "ConsulAgent | None" = None) -> None:
+    def __init__(self, context: Context, name: str, key: str, server: ConsulAgent | None = None) -> None:
         gossip_port, self.http_port, rpc_port = free_ports(3)
         self.gossip_address = f"{GOSSIP_HOST}:{gossip_port}"
         settings = {

@@ -7,7 +7,7 @@ pod stops, one node also gets 500 writes at once.
 
 A request to the cell may fail only while a step has stopped all servers. No write may be lost or applied twice, no holder
 may lose its lock, and no service of a node that stays may be empty. The test goes on after a violation, and prints it
-below its step, with the time in UTC that the pods' logs use too. Needs root and PyYAML.
+below its step, with the time in UTC that the pods' logs use too. Needs root, and PyYAML from `python.sh`.
 
 Up to eleven pods run at once. On a busy machine, requests time out, so use an optimised program or an idle machine.
 """
@@ -33,7 +33,7 @@ from harness import Context, Response, enter_namespaces, expect, main, require_p
 try:
     from mock_kubernetes import DEPLOY, Kubernetes, Pod, StatefulSet
 except ModuleNotFoundError as error:
-    skip("HOSTS", f"install python3-yaml: {error}")
+    skip("HOSTS", f"{error}: run this script with tests/python.sh")
 
 MANIFESTS = ("kubernetes.yaml", "kubernetes-cell.yaml")
 BURST = 500
@@ -58,12 +58,12 @@ class Write(NamedTuple):
     body: str
 
     @classmethod
-    def creation(cls, key: str) -> "Write":
+    def creation(cls, key: str) -> Write:
         """A second application answers `false`."""
         return cls(key, f"/v1/kv/{key}?cas=0", "x")
 
     @classmethod
-    def transaction(cls, key: str) -> "Write":
+    def transaction(cls, key: str) -> Write:
         """Sets two values in turn, so a second application raises the key's modify index above its create index."""
         operations = [{"KV": {"Verb": "set", "Key": key, "Value": value}} for value in ("YQ==", "Yg==")]
         return cls(key, "/v1/txn", json.dumps(operations))

@@ -39,7 +39,7 @@ class Member:
             env={"GOSSIP_KEY": OLD_KEY, "VOTERS": str(voters), "DATA_DIR": str(context.folder / name)},
         )
 
-    def start(self, *seeds: "Member") -> None:
+    def start(self, *seeds: Member) -> None:
         self.process.start(*(seed.address for seed in seeds))
         self.wait_for("joined")
 

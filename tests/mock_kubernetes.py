@@ -68,7 +68,7 @@ class NameServer(threading.Thread):
 class Pod:
     """One run of a pod, at one address. The log is `NAME.log`, and has all runs of that name."""
 
-    def __init__(self, cluster: "Kubernetes", owner: "StatefulSet", name: str) -> None:
+    def __init__(self, cluster: Kubernetes, owner: StatefulSet, name: str) -> None:
         self.cluster, self.name, self.program = cluster, name, owner.program
         self.template = owner.spec["template"]
         (self.container,) = self.template["spec"]["containers"]
@@ -104,7 +104,7 @@ class Pod:
         """Isolated pods reach the DNS server and the test's clients, but not each other."""
         run("ip", "link", "set", self.link, "type", "bridge_slave", "isolated", "on" if is_isolated else "off")
 
-    def find_volume(self, owner: "StatefulSet", name: str) -> Path:
+    def find_volume(self, owner: StatefulSet, name: str) -> Path:
         if any(claim["metadata"]["name"] == name for claim in owner.spec["volumeClaimTemplates"]):
             path = self.cluster.folder / "claims" / f"{name}-{self.name}"
             path.mkdir(parents=True, exist_ok=True)
@@ -169,7 +169,7 @@ class Pod:
 class StatefulSet:
     """The pods of one manifest. A change of `spec` or `program` takes effect when a pod is created."""
 
-    def __init__(self, cluster: "Kubernetes", name: str) -> None:
+    def __init__(self, cluster: Kubernetes, name: str) -> None:
         self.cluster, self.name = cluster, name
         self.spec: dict = {}
         self.program = Path()

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # The page to play with, driven in headless Chromium, those of experiments, which begin with recorded runs, and those
-# of comparisons. Needs Chromium, its driver and Selenium, which it installs by apt where it may; without them it says so
+# of comparisons. Needs Chromium, its driver and Selenium, which browser.sh installs where it may; without them it says so
 # and exits with 77, unless RUMORMILL_REQUIRE_BROWSER=1.
 #
 # usage: page.sh PATH-TO-KV-DEMO [EXPERIMENT-DIR...]

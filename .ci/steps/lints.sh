@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Checks that run none of the project's code
 
-PYTHON_LINTERS=(ruff==0.17.8 mypy==2.5.0)
+PYTHON_LINTERS=(ruff==0.17.9 mypy==2.5.0)
 
 # Rust is formatted, in every workspace.
 step_format() {
@@ -15,7 +15,7 @@ step_format() {
 # Scripts pass ruff, mypy and shellcheck, except for the older ones in .ci/unlinted.
 step_scripts() {
     local file first_line python=() typed=() shell=() linters
-    linters=$CACHE/linters-$(echo "${PYTHON_LINTERS[*]}" | cksum | cut -d ' ' -f 1)
+    linters=$CACHE/linters-$(echo "$(python3 --version) ${PYTHON_LINTERS[*]}" | cksum | cut -d ' ' -f 1)
     if [ ! -x "$linters/bin/mypy" ] || [ ! -x "$linters/bin/ruff" ]; then
         python3 -m venv "$linters"
         "$linters/bin/pip" install -q --disable-pip-version-check "${PYTHON_LINTERS[@]}"

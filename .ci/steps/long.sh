@@ -250,7 +250,7 @@ step_image() {
 step_manifests() {
     needs history released-program
     needs_program release
-    check tests/manifests.py "$KV" --from "$RELEASED_KV" --from-commit "${RELEASES[0]}"
+    check tests/python.sh tests/manifests.py "$KV" --from "$RELEASED_KV" --from-commit "${RELEASES[0]}"
 }
 
 # The cell's tests pass with the published raft-proto, which git dependents get.

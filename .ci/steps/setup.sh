@@ -16,11 +16,14 @@ step_tools() {
     rustup component add rustfmt clippy
     rustup target add thumbv7em-none-eabihf wasm32-unknown-unknown
 
-    local modules=()
-    python3 -c 'import ensurepip' 2>/dev/null || modules+=(:python3-venv)
-    python3 -c 'import yaml' 2>/dev/null || /usr/bin/python3 -c 'import yaml' 2>/dev/null || modules+=(:python3-yaml)
-    /usr/bin/python3 -c 'import selenium' 2>/dev/null || modules+=(:python3-selenium :fonts-dejavu-core)
-    install_packages "${DEBIAN_PACKAGES[@]}" "${modules[@]}"
+    local python unnamed=()
+    python3 -c 'import ensurepip' 2>/dev/null || unnamed+=(:python3-venv)
+    [ -d /usr/share/fonts/truetype/dejavu ] || unnamed+=(:fonts-dejavu-core)
+    install_packages "${DEBIAN_PACKAGES[@]}" "${unnamed[@]}"
+
+    python=$(<.python-version)
+    python3 -c "import sys; sys.exit(sys.version_info < (${python/./, }))" \
+        || fail "the scripts need Python $python or newer as python3, see https://www.python.org/downloads/"
 }
 
 # Installs each package whose program is missing, or that names no program. The subshell keeps the trap from the caller.

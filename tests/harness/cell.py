@@ -49,7 +49,7 @@ class Cell:
         self._servers[name] = server
         return server
 
-    def start(self) -> "Cell":
+    def start(self) -> Cell:
         """Starts the servers that are not running, and waits until all servers vote and are ready."""
         for server in self:
             if not server.is_running:

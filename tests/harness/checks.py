@@ -2,9 +2,6 @@
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 # Long enough for an election on a busy machine.
 TIMEOUT_S = 30.0
@@ -20,7 +17,7 @@ def expect(condition: object, message: str, *evidence: object) -> None:
         raise Failure(" ".join([message, *map(repr, evidence)]))
 
 
-def wait_until(
+def wait_until[T](
     condition: Callable[[], T | None],
     what: str | Callable[[], str],
     timeout: float = TIMEOUT_S,

@@ -16,7 +16,7 @@ def defer(action: Callable[[], object]) -> None:
     _actions.callback(action)
 
 
-def kill_at_exit(process: "subprocess.Popen[bytes]") -> None:
+def kill_at_exit(process: subprocess.Popen[bytes]) -> None:
     _processes.callback(process.wait)
     _processes.callback(process.kill)
 

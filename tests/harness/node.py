@@ -34,7 +34,7 @@ class Node(Process):
         folder: Path,
         name: str,
         *flags: Word,
-        join: Sequence["Node | str"] = (),
+        join: Sequence[Node | str] = (),
         data_dir: Path | None = None,
         host: str = "127.0.0.1",
         ports: Sequence[int] | None = None,

@@ -62,7 +62,7 @@ class Process:
         _logs[self.log_path] = None
 
     @property
-    def popen(self) -> "subprocess.Popen[bytes]":
+    def popen(self) -> subprocess.Popen[bytes]:
         """The latest run."""
         if self._popen is None:
             raise Failure(f"the process of {self.log_path.name} was never started")

@@ -23,7 +23,7 @@ class Redis:
         self._socket = socket.create_connection((host, port), timeout)
         self._replies = self._socket.makefile("rb")
 
-    def __enter__(self) -> "Redis":
+    def __enter__(self) -> Redis:
         return self
 
     def __exit__(self, *_: object) -> None:

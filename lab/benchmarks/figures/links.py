@@ -118,7 +118,7 @@ def measure_switches(bench: Bench) -> list[str]:
     for title, *cells in read_rows(output):
         # Each of the three conditions has three cells: the share reached, the time and the RMR.
         shares = [float(cell.removesuffix("%")) / 100 for cell in cells[0::3]]
-        calm, lossy, dead = map(note_missed, cells[1::3], shares)
+        calm, lossy, dead = map(note_missed, cells[1::3], shares, strict=True)
         rows.append([title, calm, cells[2], lossy, dead])
     faults = ["Delivery time with 5 % of datagrams lost, ms", "Delivery time with 10 % of members dead, ms"]
     return [format_table(["Configuration", "Delivery time, ms", "RMR", *faults], rows)]
