@@ -41,7 +41,10 @@ for tool in dig dnsmasq haproxy; do
 done
 for compiler in gcc musl-gcc; do
     if command -v "$compiler" >/dev/null; then
-        "$compiler" -o "$work/bin/resolve-$compiler" "$here/resolve.c"
+        # musl-gcc wraps the distribution's own GCC, which may be too old for this flag.
+        standard=()
+        if [ "$compiler" = gcc ]; then standard=(-std=c23); fi
+        "$compiler" "${standard[@]}" -o "$work/bin/resolve-$compiler" "$here/resolve.c"
         clients+=("resolve-$compiler")
     else
         left_out "a C library's resolver: it needs $compiler"

@@ -26,7 +26,7 @@ def build_library(context: Context) -> dict[str, str]:
     """Returns the environment for a process that is to sleep."""
     require_programs("cc")
     library, marker = context.folder / "suspend.so", context.folder / "slept"
-    run("cc", "-shared", "-fPIC", f'-DMARKER="{marker}"', "-o", library, "-xc", "-", stdin=LIBRARY)
+    run("cc", "-std=c23", "-shared", "-fPIC", f'-DMARKER="{marker}"', "-o", library, "-xc", "-", stdin=LIBRARY)
     return {"LD_PRELOAD": str(library)}
 
 

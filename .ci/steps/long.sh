@@ -262,7 +262,7 @@ step_unpatched() {
 step_network_peers() {
     needs go
     use_checks_directory
-    check gcc -Wall -Wextra -Werror -fsyntax-only lab/peers/networks/switch.c
+    check gcc -std=c23 -Wall -Wextra -Werror -fsyntax-only lab/peers/networks/switch.c
     check test -z "$(gofmt -l lab/peers/networks/drivers/gossipsub)"
     check go vet -C lab/peers/networks/drivers/gossipsub .
     check cargo clippy --manifest-path lab/peers/networks/drivers/iroh/Cargo.toml --locked -- -D warnings

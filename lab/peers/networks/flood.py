@@ -28,7 +28,7 @@ def build_zenoh(directory: Path) -> None:
         run("micromamba", "create", "--yes", "--quiet", "--prefix", prefix, "--channel", "conda-forge", ZENOH)
     flags = [f"-I{prefix}/include", f"-L{prefix}/lib", f"-Wl,-rpath,{prefix}/lib", "-lzenohc", "-pthread"]
     source = programs.SOURCES / "drivers/zenoh/flood.c"
-    run("cc", "-O2", "-o", programs.locate_driver(directory, "zenoh"), source, *flags)
+    run("cc", "-std=c23", "-O2", "-o", programs.locate_driver(directory, "zenoh"), source, *flags)
 
 
 def read_usage(pid: int) -> tuple[float, int]:

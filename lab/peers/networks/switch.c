@@ -23,7 +23,6 @@
 #include <err.h>
 #include <fcntl.h>
 #include <poll.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -213,7 +212,7 @@ int main(int argc, char **argv) {
         deliver_due_packets();
         nanos wait = heap_len > 0 ? heap[0]->due - read_clock() : SECOND;
         if (wait < SLEEP_MIN) wait = SLEEP_MIN;
-        if (ppoll(files, host_count + 1, &(struct timespec){wait / SECOND, wait % SECOND}, NULL) <= 0) continue;
+        if (ppoll(files, host_count + 1, &(struct timespec){wait / SECOND, wait % SECOND}, nullptr) <= 0) continue;
         for (int index = 0; index < host_count; index++) {
             if (files[index].revents) read_packets(&hosts[index]);
         }

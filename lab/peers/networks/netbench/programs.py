@@ -24,7 +24,7 @@ def build(libraries: list[str]) -> Path:
     """Builds the switch and the drivers of these libraries, and returns the directory that holds them."""
     directory = TARGET / "bin"
     directory.mkdir(parents=True, exist_ok=True)
-    run("cc", "-O2", "-o", directory / "switch", SOURCES / "switch.c")
+    run("cc", "-std=c23", "-O2", "-o", directory / "switch", SOURCES / "switch.c")
     for library in libraries:
         driver = locate_driver(directory, library)
         source = SOURCES / "drivers" / ("rumormill" if library in ("tcp", "mixed", "flood") else library)

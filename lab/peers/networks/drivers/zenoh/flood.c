@@ -12,7 +12,7 @@
 
 // Each peer has a cache line of its own, so that counting does not slow the others down.
 struct peer {
-    _Alignas(64) atomic_long owed;
+    alignas(64) atomic_long owed;
     z_owned_session_t session;
     z_owned_publisher_t publisher;
 };
@@ -38,10 +38,10 @@ static void *write_all(void *peer) {
     for (long sent = 0; sent < message_count; sent++) {
         z_owned_bytes_t bytes;
         check(z_bytes_copy_from_buf(&bytes, payload, payload_len));
-        check(z_publisher_put(z_loan(((struct peer *)peer)->publisher), z_move(bytes), NULL));
+        check(z_publisher_put(z_loan(((struct peer *)peer)->publisher), z_move(bytes), nullptr));
     }
     free(payload);
-    return NULL;
+    return nullptr;
 }
 
 // Opens a peer that finds the others through the first one, and subscribes it to every writer but itself.
@@ -59,7 +59,7 @@ static void open_peer(int index, int writers) {
     for (int at = 0; at < 3; at++) check(zc_config_insert_json5(z_loan_mut(config), settings[at][0], settings[at][1]));
     // A build without shared memory does not know this setting.
     zc_config_insert_json5(z_loan_mut(config), "transport/shared_memory/enabled", "false");
-    check(z_open(&peer->session, z_move(config), NULL));
+    check(z_open(&peer->session, z_move(config), nullptr));
     for (int writer = 0; writer < writers; writer++) {
         z_view_keyexpr_t topic;
         snprintf(text, sizeof text, "w%d", writer);
@@ -71,9 +71,9 @@ static void open_peer(int index, int writers) {
             check(z_declare_publisher(z_loan(peer->session), &peer->publisher, z_loan(topic), &options));
         } else {
             z_owned_closure_sample_t handler;
-            z_closure(&handler, count_sample, NULL, peer);
+            z_closure(&handler, count_sample, nullptr, peer);
             peer->owed += message_count;
-            check(z_declare_background_subscriber(z_loan(peer->session), z_loan(topic), z_move(handler), NULL));
+            check(z_declare_background_subscriber(z_loan(peer->session), z_loan(topic), z_move(handler), nullptr));
         }
     }
 }
@@ -95,7 +95,7 @@ int main(int argc, char **argv) {
     report_and_wait("ready");
     for (int index = 0; index < writers; index++) {
         pthread_t thread;
-        pthread_create(&thread, NULL, write_all, &peers[index]);
+        pthread_create(&thread, nullptr, write_all, &peers[index]);
     }
     for (int left = members - (writers == 1); left > 0; left--) sem_wait(&finished);
     report_and_wait("done");
