@@ -58,7 +58,7 @@ if command -v go >/dev/null; then
     clients+=(go-health go-catalog go-watch consul-template)
     if [ "${RUMORMILL_WHOLE:-0}" = 1 ]; then
         (cd "$work/traefik" && go build -o "$work/bin/traefik" .)
-        GOBIN=$work/bin go install -tags remove_all_sd,enable_consul_sd github.com/prometheus/prometheus/cmd/prometheus@v0.316.0
+        GOBIN=$work/bin go install -tags remove_all_sd,enable_consul_sd github.com/prometheus/prometheus/cmd/prometheus@v0.317.0
         clients+=(traefik prometheus)
     fi
 else

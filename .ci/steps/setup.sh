@@ -59,7 +59,7 @@ step_history() {
 # Go is new enough to build the peers.
 step_go() {
     go build -C runtime-mio/tests/interop/peer -buildvcs=false -o /dev/null . \
-        || fail "the Go peers need Go 1.26.7 or newer, see https://go.dev/doc/install"
+        || fail "the Go peers need Go 1.27 or newer, see https://go.dev/doc/install"
 }
 
 # Builds the tests, the examples and the programs.

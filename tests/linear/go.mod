@@ -1,6 +1,6 @@
 module rumormill.example/linear
 
-go 1.25
+go 1.27
 
 require (
 	github.com/anishathalye/porcupine v1.3.1

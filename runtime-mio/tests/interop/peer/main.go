@@ -144,7 +144,7 @@ func profile(name string) (*memberlist.Config, error) {
 
 func keyring(list string) (*memberlist.Keyring, error) {
 	var keys [][]byte
-	for _, text := range strings.Split(list, ",") {
+	for text := range strings.SplitSeq(list, ",") {
 		key, err := hex.DecodeString(text)
 		if err != nil {
 			return nil, err

@@ -1,7 +1,8 @@
 module rumormill/load
 
-go 1.25
+go 1.27
 
+// The benchmark runs Debian's etcd 3.4, so the client stays within one minor version of it.
 require go.etcd.io/etcd/client/v3 v3.5.21
 
 require (
