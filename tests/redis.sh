@@ -152,12 +152,12 @@ else
     left_out "redis-py: it needs python3-venv"
 fi
 
-if command -v npm >/dev/null && node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)'; then
+if command -v npm >/dev/null && node -e 'process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)'; then
     (cd node && npm ci --silent --ignore-scripts --no-audit --no-fund)
     walk node-redis timeout 60 node node/walk-redis.js
     walk ioredis timeout 60 node node/walk-ioredis.js
 else
-    left_out "node-redis and ioredis: they need Node.js 20 and npm"
+    left_out "node-redis and ioredis: they need Node.js 26 and npm"
 fi
 
 if command -v go >/dev/null; then

@@ -21,7 +21,7 @@ from agent_api import ask, wait_for  # noqa: E402
 from harness import require, require_programs  # noqa: E402
 
 NOMAD = "nomad=1.11.3"
-PATRONI = ["patroni==4.1.5", "py-consul==1.8.0", "psycopg2-binary==2.9.13"]
+PATRONI = ["patroni==4.1.6", "py-consul==1.9.0", "psycopg2-binary==2.9.13"]
 SERVERS = Path(os.environ.get("RUMORMILL_SERVERS") or Path.home() / ".cache/rumormill-servers")
 POSTGRESQL = "/usr/lib/postgresql/*/bin/initdb"
 NOMAD_PROGRAM = SERVERS / NOMAD / "bin/nomad"

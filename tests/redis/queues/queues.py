@@ -54,7 +54,7 @@ def programs(folder):
             *2 * [[bin / "rq", "worker", "--url", "QUEUE", "jobs"]],
             acknowledges=True,
         ),
-        "Huey": Program("python", python("huey_jobs"), [bin / "huey_consumer.py", "huey_jobs.huey", "-w", "2"]),
+        "Huey": Program("python", python("huey_jobs"), [bin / "huey_consumer", "huey_jobs.huey", "-w", "2"]),
         "Celery": Program("python", python("celery_jobs"), [bin / "celery", "-A", "celery_jobs", "worker", "-c", "2"]),
         "arq": Program("python", python("arq_jobs"), [bin / "arq", "arq_jobs.Worker"], acknowledges=True),
         "Dramatiq": Program("python", python("dramatiq_jobs"), [bin / "dramatiq", "dramatiq_jobs", *two]),
