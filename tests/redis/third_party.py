@@ -64,7 +64,7 @@ def install_java(folder, source):
     run(["mvn", "-q", "-B", "-f", source / "pom.xml", *copy])
 
 
-INSTALL = {"python": install_python, "node": install_node, "java": install_java}
+INSTALL = {"python": install_python, "arq": install_python, "node": install_node, "java": install_java}
 
 
 def run(command, **options):

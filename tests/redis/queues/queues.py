@@ -41,9 +41,9 @@ class Program:
 
 
 def programs(folder):
-    bin, bullmq = folder / "python/bin", ["node", folder / "node/bullmq.js"]
+    bin, arq, bullmq = folder / "python/bin", folder / "arq/bin", ["node", folder / "node/bullmq.js"]
 
-    def python(module, function="main"):
+    def python(module, function="main", bin=bin):
         return [bin / "python", "-c", f"import {module}; {module}.{function}()"]
 
     two = ["--processes", "1", "--threads", "2"]
@@ -56,7 +56,7 @@ def programs(folder):
         ),
         "Huey": Program("python", python("huey_jobs"), [bin / "huey_consumer", "huey_jobs.huey", "-w", "2"]),
         "Celery": Program("python", python("celery_jobs"), [bin / "celery", "-A", "celery_jobs", "worker", "-c", "2"]),
-        "arq": Program("python", python("arq_jobs"), [bin / "arq", "arq_jobs.Worker"], acknowledges=True),
+        "arq": Program("arq", python("arq_jobs", bin=arq), [arq / "arq", "arq_jobs.Worker"], acknowledges=True),
         "Dramatiq": Program("python", python("dramatiq_jobs"), [bin / "dramatiq", "dramatiq_jobs", *two]),
         "Channels": Program("python", python("channels_jobs"), python("channels_jobs", "run")),
         "BullMQ": Program("node", bullmq, [*bullmq, "work"], acknowledges=True),
