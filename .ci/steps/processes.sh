@@ -128,6 +128,7 @@ step_docs() {
 
 # The manual builds as a book, whose links lead somewhere and whose search works.
 step_book() {
+    # The latest release on conda-forge. Later ones would have to be compiled on each new machine.
     local version=0.5.2 prefix
     prefix=$CACHE/mdbook-$version
     if [ ! -x "$prefix/bin/mdbook" ] && command -v micromamba >/dev/null; then
