@@ -149,7 +149,7 @@ step_redis_clients() {
 # Keys come over from today's Redis and Valkey.
 step_redis_import() {
     needs_program
-    check tests/redis/import.py "$KV" --keys 2000 --from redis-8.6 valkey-9.1
+    check tests/redis/import.py "$KV" --keys 2000 --from redis-8.8 valkey-9.1
 }
 
 # Clients of Consul's agents follow services unchanged.

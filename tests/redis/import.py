@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""import.py KV-DEMO [--keys 20000] [--from redis-6.2 redis-7.0 redis-8.6 valkey-9.1] [--to cell node]
+"""import.py KV-DEMO [--keys 20000] [--from redis-6.2 redis-7.0 redis-8.8 valkey-9.1] [--to cell node]
 
 Moves keys of all types from servers of many versions, each under load, to a cell and to a node, and compares every key
 by commands of its type. What a node cannot hold must be listed before the copy begins. `--keys 1000000` is the long form.
@@ -11,7 +11,7 @@ import argparse, collections, os, shutil, signal, socket, subprocess, sys, tempf
 sys.path.append(os.path.dirname(os.path.dirname(os.path.realpath(__file__))))
 from harness import free_ports, require_programs
 
-PACKAGES = {"redis-6.2": "redis-server=6.2.6", "redis-7.0": "redis-server=7.0.12", "redis-8.6": "redis-server=8.6.2",
+PACKAGES = {"redis-6.2": "redis-server=6.2.6", "redis-7.0": "redis-server=7.0.12", "redis-8.8": "redis-server=8.8.0",
             "valkey-9.1": "valkey-server=9.1.0"}
 SERVERS = os.environ.get("RUMORMILL_SERVERS") or os.path.expanduser("~/.cache/rumormill-servers")
 TOGETHER = 1_000
@@ -185,7 +185,7 @@ def move(kv, name, target, keys):
             start(kv, "cell", "--expect", 1, "--data-dir", f"{root}/a", *shared)
         old, new = answering(port, log), answering(to, log)
         places = [(3, 0)] if target == "node" else [(0, 0), (3, 3)]
-        has_field_expiry = name in ("redis-8.6", "valkey-9.1")
+        has_field_expiry = name in ("redis-8.8", "valkey-9.1")
         fill(old, keys, [db for db, _ in places], has_field_expiry)
         load = os.fork()
         if load == 0:
@@ -193,7 +193,7 @@ def move(kv, name, target, keys):
                 write(port, places[0][0])
             finally:
                 os._exit(0)
-        left_out = [b"list", b"stream"] * (target == "node") + [b"vectorset"] * (name == "redis-8.6")
+        left_out = [b"list", b"stream"] * (target == "node") + [b"vectorset"] * (name == "redis-8.8")
         command = [kv, "import", f"redis://127.0.0.1:{port}", "--to", f"127.0.0.1:{to}", "--switch"]
         began = time.monotonic()
         done = subprocess.run(command + ["--partial"] * bool(left_out), stdin=subprocess.DEVNULL,
