@@ -41,7 +41,10 @@ for tool in dig dnsmasq haproxy; do
 done
 for compiler in gcc musl-gcc; do
     if command -v "$compiler" >/dev/null; then
-        "$compiler" -o "$work/bin/resolve-$compiler" "$here/resolve.c"
+        # musl-gcc wraps the distribution's own GCC, which may be too old for this flag.
+        standard=()
+        if [ "$compiler" = gcc ]; then standard=(-std=c23); fi
+        "$compiler" "${standard[@]}" -o "$work/bin/resolve-$compiler" "$here/resolve.c"
         clients+=("resolve-$compiler")
     else
         left_out "a C library's resolver: it needs $compiler"
@@ -55,7 +58,7 @@ if command -v go >/dev/null; then
     clients+=(go-health go-catalog go-watch consul-template)
     if [ "${RUMORMILL_WHOLE:-0}" = 1 ]; then
         (cd "$work/traefik" && go build -o "$work/bin/traefik" .)
-        GOBIN=$work/bin go install -tags remove_all_sd,enable_consul_sd github.com/prometheus/prometheus/cmd/prometheus@v0.316.0
+        GOBIN=$work/bin go install -tags remove_all_sd,enable_consul_sd github.com/prometheus/prometheus/cmd/prometheus@v0.317.0
         clients+=(traefik prometheus)
     fi
 else

@@ -128,6 +128,7 @@ step_docs() {
 
 # The manual builds as a book, whose links lead somewhere and whose search works.
 step_book() {
+    # The latest release on conda-forge. Later ones would have to be compiled on each new machine.
     local version=0.5.2 prefix
     prefix=$CACHE/mdbook-$version
     if [ ! -x "$prefix/bin/mdbook" ] && command -v micromamba >/dev/null; then
@@ -148,7 +149,7 @@ step_redis_clients() {
 # Keys come over from today's Redis and Valkey.
 step_redis_import() {
     needs_program
-    check tests/redis/import.py "$KV" --keys 2000 --from redis-8.6 valkey-9.1
+    check tests/redis/import.py "$KV" --keys 2000 --from redis-8.8 valkey-9.1
 }
 
 # Clients of Consul's agents follow services unchanged.
