@@ -49,7 +49,8 @@ impl Protocols {
     /// Lets the node try a further seed, for example a new address of a name in DNS. No event follows.
     pub fn add_seed(&mut self, node: &mut Node, time: Time, seed: SocketAddr) {
         self.joins.seeds.add(node, time.now, seed);
-        self.on_call(node, time);
+        // The next turn judges all new seeds together. Alone, the member's own address would end its wait.
+        self.note_input(time);
     }
 
     /// Makes the node [forget](Node::forget_seeds) a seed. Returns `false`, and does nothing, while a join waits for that seed.

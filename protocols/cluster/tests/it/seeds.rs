@@ -51,6 +51,22 @@ fn an_expected_seed_that_turns_out_to_be_the_member_itself_ends_the_wait() {
 }
 
 #[test]
+fn the_wait_goes_on_if_a_name_lists_the_member_itself_before_another_seed() {
+    let mut members = Members::start(2, &Config::quick());
+    members.0.set_partition(&[ProcessId::new(1)]);
+    let seeds = [0, 1].map(|index| members.0.addr(ProcessId::new(index)));
+    members.call(0, Protocols::expect_seed);
+    members.0.run_for(MINUTE);
+    members.call(0, |protocols, node, time| {
+        for seed in seeds {
+            protocols.add_seed(node, time, seed);
+        }
+    });
+    members.0.run_for(SECOND);
+    assert!(!is_ready(&mut members, 0));
+}
+
+#[test]
 fn the_wait_ends_when_the_last_unanswered_seed_is_forgotten() {
     let mut members = start_cut_off();
     let stale = members.0.addr(ProcessId::new(1));
