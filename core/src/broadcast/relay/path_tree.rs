@@ -110,6 +110,10 @@ impl PathTree {
             // This piece becomes the last of the pause and starts a survey, so that the tree resumes with fresh round trips.
             (self.paused_pieces, self.pieces_until_survey) = (1, 0);
         }
+        // A survey during the fault may have left no tree at all, which no relay can then report as stale.
+        if self.last_pause > 0 && self.surveyed_at.is_some_and(|at| now >= at + PAUSE_TIME_MAX) {
+            self.pieces_until_survey = 0;
+        }
         // A path through another stop needs two stops that lie elsewhere. A LAN thus sends the same bytes as without the setting.
         let lies_elsewhere =
             |it: &Landmark| it.rtt.is_some_and(|rtt| rtt > RADIUS || it.stop.is_member());
@@ -230,7 +234,11 @@ fn is_shorter_than_ordinary_plan(vectors: &Vectors, tree: &[Vertex], my_region: 
         let (direct, region) = (landmark.rtt?, landmark.stop.region);
         let nearest = tree.iter().find(|it| it.path.is_some() && it.landmark.stop.region == region);
         let entry = nearest.filter(|it| region != my_region && it.landmark != *landmark);
-        Some(entry.and_then(|it| find_hop(vectors, &it.landmark, landmark)).unwrap_or(direct))
+        // Vectors are short, so many hops are unknown. In a distant region, each would otherwise pay for a copy on the long path.
+        let unknown = if direct > 2 * RADIUS { Duration::ZERO } else { direct };
+        Some(
+            entry.map_or(direct, |it| find_hop(vectors, &it.landmark, landmark).unwrap_or(unknown)),
+        )
     };
     let on_tree: Duration = tree.iter().filter_map(|vertex| Some(vertex.path?.last_hop)).sum();
     on_tree < tree.iter().filter_map(ordinary_hop).sum()

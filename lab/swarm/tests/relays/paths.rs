@@ -1,12 +1,13 @@
 //! Members that follow paths on chains and rings. Forged messages and mixed clusters are tested in `core/tests/paths.rs`.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use kv_swarm::crossings::{Case, Condition, percentile};
 use kv_swarm::mesh::{Mesh, Shape, with_paths};
 use kv_swarm::scenario::Scenario;
 use rumormill::{Channel, Config, Node, Params};
-use rumormill_sim::{Latency, Link, Network, Ratio, Silent, Spawn, Tracer, World};
+use rumormill_sim::{Bandwidth, Latency, Link, Network, Ratio, Silent, Spawn, Tracer, World};
 
 use super::assert_delivered;
 use crate::trees::cast::{Cast, MS, SECOND, id, seeds};
@@ -108,6 +109,59 @@ fn the_members_of_a_site_take_turns_to_pass_pieces_on() {
     let sent = |index| world.node(id(index)).unwrap().stats().pieces_sent;
     let sent: Vec<_> = (3..case.members).step_by(4).map(sent).collect();
     assert!(sent.iter().max().unwrap() * 3 < sent.iter().sum(), "{sent:?}");
+}
+
+/// Starts members on a line, whose positions are one-way delays in microseconds. Every `step`th member follows paths.
+fn on_a_line(seed: u64, positions: &[u64], step: usize) -> World<Silent> {
+    let network = Network { latency: Latency::Uniform(MS / 10), ..Network::default() };
+    let mut world = World::new(seed, network).traced(Tracer::off());
+    let row = |a: &u64| positions.iter().map(|&b| Duration::from_micros(a.abs_diff(b))).collect();
+    world.set_distances(positions.iter().map(row).collect());
+    let params = |index| with_paths(Params::quick(), index % step == 0);
+    world.spawn_known((0..positions.len()).map(|it| (Spawn::numbered(it, params(it)), Silent)));
+    world.run_for(20 * SECOND);
+    world
+}
+
+/// Lets the first member write, and returns the number of its broadcasts that have followed the tree.
+fn write(world: &mut World<Silent>, count: u32, interval: Duration) -> u64 {
+    let before = world.node(id(0)).unwrap().stats().pieces_on_paths;
+    for _ in 0..count {
+        let started = world
+            .call(id(0), |ctl, _| ctl.call(|it, now| it.broadcast(now, Channel(1), &[0; 1_000])));
+        started.unwrap();
+        world.run_for(interval);
+    }
+    world.node(id(0)).unwrap().stats().pieces_on_paths - before
+}
+
+#[test]
+fn a_rare_writer_returns_to_its_tree_although_its_last_survey_fell_into_jitter() {
+    for seed in 1..=4 {
+        let mut world = on_a_line(seed, &[0, 10_000, 20_000, 30_000, 40_000], 1);
+        assert!(write(&mut world, 20, SECOND) >= 19);
+        world.network_mut().jitter = 60 * MS;
+        write(&mut world, 5, 60 * SECOND);
+        world.network_mut().jitter = Duration::ZERO;
+        assert!(write(&mut world, 10, 60 * SECOND) > 0, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_piece_crosses_the_line_to_a_wide_region_once_although_many_hops_there_are_unknown() {
+    // In the first case the vectors are too short, and in the second most members send none.
+    for (half, step) in [(24, 1), (15, 5)] {
+        let positions = [vec![40_000], vec![0; half], vec![2_500; half]].concat();
+        let mut world = on_a_line(1, &positions, step);
+        let region: Vec<_> = (1..positions.len()).map(id).collect();
+        let wide = Bandwidth { bytes_per_second: 12_500_000, queue_bytes_max: 1 << 20 };
+        let line = world.add_line(&[id(0)], &region, wide);
+        write(&mut world, 5, SECOND);
+        let before = world.line_bytes(line);
+        write(&mut world, 100, 50 * MS);
+        let bytes = (world.line_bytes(line) - before) / 100;
+        assert!(bytes < 1_500, "{bytes} bytes for each broadcast among {half} and {half}");
+    }
 }
 
 #[test]
