@@ -86,11 +86,11 @@ step_clippy() {
 
 # The core and the groups compile without an operating system.
 step_no_std() {
-    local packages=(--package rumormill --package rumormill-group)
+    local libraries=(--package rumormill --package rumormill-group)
     use_checks_directory
-    check cargo check "${packages[@]}" --target wasm32-unknown-unknown
+    check cargo check "${libraries[@]}" --target wasm32-unknown-unknown
     # Not every toolchain offers a standard library for Cortex-M, so Cargo builds one from its source.
-    RUSTC_BOOTSTRAP=1 check cargo check "${packages[@]}" --target thumbv7em-none-eabihf -Z build-std=core,alloc
+    RUSTC_BOOTSTRAP=1 check cargo check "${libraries[@]}" --target thumbv7em-none-eabihf -Z build-std=core,alloc
 }
 
 # The documentation builds without warnings.
