@@ -82,7 +82,7 @@ pub(crate) fn init(flag: Option<LogLevel>, default: LogLevel, format: Option<Log
 /// Shows the library's record "node starts" only at the debug level, because the first lines of a node or a server give
 /// the same name and addresses. A filter that names the record's target is obeyed.
 fn hide_start_record(filter: Targets) -> Targets {
-    const TARGET: &str = "rumormill_mio::bound";
+    const TARGET: &str = "rumormill_net::bound";
     let is_shown = |level| filter.would_enable(TARGET, &level);
     if is_shown(Level::INFO) && !is_shown(Level::DEBUG) && filter.iter().all(|it| it.0 != TARGET) {
         filter.with_target(TARGET, Level::WARN)
