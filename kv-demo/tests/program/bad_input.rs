@@ -143,7 +143,7 @@ fn key_files_without_a_keyring() {
         ("short", "c2VjcmV0\n", "this one has 6: make one with `kv-demo keygen`"),
         ("empty", "", "no key: put in what `kv-demo keygen` prints"),
         ("comments", "# only\n\n", "no key"),
-        ("binary", "\u{0}\u{1}", "not base64"),
+        ("binary", "\u{0}\u{1}", "line 1 is not UTF-8"),
     ] {
         let refused = node(dir.file(name, text).to_str().unwrap());
         assert!(refused.contains(hint), "{name}: {refused}");

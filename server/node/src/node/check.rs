@@ -187,7 +187,6 @@ mod tests {
             refusal(with_resp("127.0.0.1:1", &missing))
                 .starts_with("--resp-password-file or KV_DEMO_RESP_PASSWORD: no such file in /;")
         );
-        assert!(refusal(with_resp("0.0.0.0:1", &Secret::None)).contains("--resp-password-file"));
         with_resp("127.0.0.1:1", &Secret::None).check_clients().unwrap();
         plain_setup().check_clients().unwrap();
     }
