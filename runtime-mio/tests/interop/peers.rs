@@ -60,16 +60,13 @@ fn on_path(program: &str) -> Outcome<PathBuf> {
     paths.find(|path| path.is_file()).ok_or_else(|| format!("{program} is not on the PATH"))
 }
 
-/// Where this test was built: `target/<profile>`.
-fn profile_folder() -> PathBuf {
-    let test = std::env::current_exe().unwrap();
-    test.parent().and_then(Path::parent).unwrap().into()
-}
+/// The folder `tmp` in the target directory of this test.
+const SCRATCH: &str = env!("CARGO_TARGET_TMPDIR");
 
 /// Builds the Go program; Go knows what changed. It may be too old, or without its modules.
 fn build_go(go: &Path, version: Option<&str>) -> Outcome<PathBuf> {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/interop/peer");
-    let out = profile_folder().join("interop").join(version.unwrap_or("newest"));
+    let out = Path::new(SCRATCH).join("interop").join(version.unwrap_or("newest"));
     let mut build = Command::new(go);
     build.current_dir(source).args(["build", "-buildvcs=false", "-o"]).arg(&out);
     if let Some(version) = version {
@@ -84,17 +81,15 @@ fn build_ours() -> PathBuf {
     if let Some(built) = std::env::var_os("INTEROP_PEER") {
         return built.into();
     }
-    let folder = profile_folder();
-    let profile = match folder.file_name().and_then(|name| name.to_str()).unwrap() {
-        "debug" => "dev",
-        other => other,
-    };
+    let target = Path::new(SCRATCH).parent().unwrap();
+    let (profile, folder) =
+        if cfg!(debug_assertions) { ("dev", "debug") } else { ("release", "release") };
     let mut build = Command::new(env!("CARGO"));
     build.args(["build", "--quiet", "--package", "rumormill-mio", "--example", "peer"]);
     build.args(["--profile", profile]).current_dir(env!("CARGO_MANIFEST_DIR"));
     // A test may have been built elsewhere than the environment says.
-    run(build.env("CARGO_TARGET_DIR", folder.parent().unwrap())).unwrap();
-    folder.join("examples/peer")
+    run(build.env("CARGO_TARGET_DIR", target)).unwrap();
+    target.join(folder).join("examples/peer")
 }
 
 fn run(command: &mut Command) -> Outcome {

@@ -238,8 +238,7 @@ fn a_port_with_a_token_requires_it_and_can_be_closed() {
 /// Builds the program that uses it; Go knows what changed.
 fn build_client() -> Result<PathBuf, String> {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/consul");
-    let test = std::env::current_exe().unwrap();
-    let out = test.parent().and_then(Path::parent).unwrap().join("consul-client");
+    let out = Path::new(env!("CARGO_TARGET_TMPDIR")).join("consul-client");
     let mut build = Command::new("go");
     build.current_dir(source).args(["build", "-buildvcs=false", "-o"]).arg(&out).arg(".");
     let output = build.output().map_err(|error| format!("go: {error}"))?;
