@@ -4,11 +4,11 @@
 import contextlib
 import os
 import pty
-import select
 import shlex
 import signal
+from pathlib import Path
 
-from harness import TIMEOUT_S, Context, Node, expect, main, wait_until
+from harness import Context, Node, expect, main, wait_until
 
 
 class Job:
@@ -28,12 +28,19 @@ class Job:
             os.execvpe("bash", ["bash", "--norc", "-i"], {**os.environ, "HISTFILE": str(context.folder / "history")})
         os.write(self.terminal, f"{template.format(command)}\n".encode())
         wait_until(self.node.is_ready, "the node is ready")
-        self.handle = os.pidfd_open(int(pid_file.read_text()))
+        self.pid = int(pid_file.read_text())
         context.defer(lambda: self.send_signal(signal.SIGKILL))
 
+    def is_running(self) -> bool:
+        """The node is not our child, so its id may be reused. Not every build of Python has `os.pidfd_open`."""
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            return bytes(self.audit_log) in Path(f"/proc/{self.pid}/cmdline").read_bytes()
+        return False
+
     def send_signal(self, number: int) -> None:
-        with contextlib.suppress(ProcessLookupError):
-            signal.pidfd_send_signal(self.handle, number)
+        if self.is_running():
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(self.pid, number)
 
     def close_terminal(self) -> None:
         os.close(self.terminal)
@@ -46,7 +53,7 @@ class Job:
         expect(self.node.is_ready(), "the signal has made the node leave")
 
     def expect_end(self) -> None:
-        expect(select.select([self.handle], [], [], TIMEOUT_S)[0], "the node has outlived its terminal")
+        wait_until(lambda: not self.is_running(), "the node ends with its terminal")
 
 
 def foreground(context: Context) -> None:
