@@ -26,9 +26,8 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 WORK = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "regressions"
-# Both builds need the same network, so an older commit gets today's model of it.
+# Each commit brings its own model of the network. Those of 0.1.9 and today behave alike.
 SIMULATION = Path("runtime-tokio/src/simulation")
-NETWORK_MODEL = ("mod.rs", "world.rs", "endpoint/stream.rs")
 # For each unit, a figure is worse if it exceeds the old figure times the factor, plus the margin. An activity that gets
 # faster overtakes others more often, so overtaking counts only where it hardly ever happened.
 TOLERANCES = {"ms": (1.3, 20.0), "count": (1.5, 0.4), "kB": (1.2, 20.0), "%": (10.0, 2.0)}
@@ -58,8 +57,6 @@ def export(version: str) -> Path:
     tree.mkdir(parents=True, exist_ok=True)
     # Both commands keep the files' times, so Cargo builds a commit only once.
     call("tar", "-xC", tree, stdin=call("git", "archive", commit))
-    for file in NETWORK_MODEL:
-        shutil.copy2(ROOT / SIMULATION / file, tree / SIMULATION / file)
     return tree
 
 
