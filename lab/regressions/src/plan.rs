@@ -201,9 +201,9 @@ impl Plan {
         let rng = &mut Rng::with_seed(seed);
         let kinds = draw_kinds(rng);
         let has_election = rng.u8(..3) == 0;
-        // Each group and each election takes nine bytes of a member's tags.
+        // Each group and each election takes nine bytes of a member's tags, and a group's epoch eight more.
         let groups = kinds.iter().filter(|it| matches!(it, Kind::FifoGroup | Kind::TotalGroup));
-        let tag_len_max = 500 - 9 * (groups.count() + usize::from(has_election));
+        let tag_len_max = 500 - 17 * groups.count() - 9 * usize::from(has_election);
         let hosts = draw_hosts(rng, tag_len_max);
         let mut plan = Self {
             founders: hosts.len() - usize::from(rng.u8(..6) == 0),
