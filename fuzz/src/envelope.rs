@@ -11,7 +11,7 @@ use rumormill::wire::{META_LEN_MAX, sections as wire, serf};
 use rumormill::{BootEpoch, Channel, Delivery, EventKind, Mode, StreamInput};
 
 use super::world::{
-    FRIEND, NetworkAction, PLAIN, Setup, World, addr, bytes_of, datagram, sealed_stream,
+    FRIEND, ME, NetworkAction, PLAIN, Setup, World, addr, bytes_of, datagram, sealed_stream,
 };
 use super::{Nodes, assert_never_cut, encoded, paths, relay};
 
@@ -156,6 +156,8 @@ fn told_by_datagrams(user: &[u8], setup: Setup<'_>) {
     let message =
         |channel, payload| Delivered::Message { channel, payload, delivery: Delivery::BestEffort };
     let expected = match Envelope::decode(user) {
+        // A rumour under the node's own name comes from an earlier boot, and is not delivered.
+        Ok(Some(Envelope::Data(data))) if data.origin == ME.as_bytes() => Vec::new(),
         Ok(Some(Envelope::Data(data))) => {
             forwarded(&world, setup, data.payload, Some(data));
             let Data { channel, hop, payload, .. } = data;
@@ -255,6 +257,7 @@ fn told_by_a_stream(user: &[u8], setup: Setup<'_>) {
     let expected = match Envelope::decode(user) {
         Ok(Some(Envelope::Direct { channel, payload })) => message(channel, payload),
         Ok(None) => message(Channel::BARE, user),
+        Ok(Some(Envelope::Data(data))) if data.origin == ME.as_bytes() => Vec::new(),
         Ok(Some(Envelope::Data(Data { channel, hop, payload, .. }))) => {
             vec![Delivered::Rumor { channel, hop: Some(hop), payload }]
         }
