@@ -234,7 +234,8 @@ fn is_shorter_than_ordinary_plan(vectors: &Vectors, tree: &[Vertex], my_region: 
         let (direct, region) = (landmark.rtt?, landmark.stop.region);
         let nearest = tree.iter().find(|it| it.path.is_some() && it.landmark.stop.region == region);
         let entry = nearest.filter(|it| region != my_region && it.landmark != *landmark);
-        // Vectors are short, so many hops are unknown. In a distant region, each would otherwise pay for a copy on the long path.
+        // Vectors are short, so many hops are unknown. An unknown hop within a distant region counts as free. Charged as a
+        // direct path, such hops would let a tree win that crosses the long path several times.
         let unknown = if direct > 2 * RADIUS { Duration::ZERO } else { direct };
         Some(
             entry.map_or(direct, |it| find_hop(vectors, &it.landmark, landmark).unwrap_or(unknown)),

@@ -303,7 +303,8 @@ fn stand_in(client: Client, held: HeldLock, lease: &Arc<Mutex<Lease>>) -> io::Re
     repeat_without_parent("renew", lease, ttl / 20, move |lease| {
         // The servers count from a later moment, so the time of sending errs on the safe side.
         let now = read_boot_clock();
-        // A lease that has run out stays so, as in the parent. After a suspend, a renewal would race with the command's end.
+        // The keeper renews no lease that has run out. After a suspend, the parent has given the session up, and a successful
+        // renewal could keep the command running.
         let is_due = (now..now + ttl * 2 / 3).contains(&lock(lease).safe_until);
         if is_due && renewer.ask_path("PUT", &path, "").is_ok() {
             lock(lease).extend(now + ttl);
