@@ -1,5 +1,6 @@
 //! Asking another member, and awaiting its answer.
 
+use std::mem;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -79,7 +80,7 @@ impl Cluster {
     /// This member's name, by which others address [requests](Self::request) and [messages](Self::send) to it.
     #[must_use]
     pub fn name(&self) -> NodeName {
-        self.shared().lock().node.local().name.clone()
+        self.shared().name.clone()
     }
 }
 
@@ -92,17 +93,17 @@ impl Shared {
         timeout: Duration,
     ) -> Result<Bytes, RequestError> {
         let (caller, mut answer) = oneshot::channel();
-        let (request, is_local) = {
+        let request = {
             let mut state = self.lock();
             let request = state.protocols.prepare_request((to, channel), payload, timeout)?;
             state.waiters.requests.insert(request.id(), caller);
-            (request, to == state.node.local().name)
+            request
         };
-        let _pending = PendingGuard { shared: self, id: request.id() };
+        let pending = PendingGuard { shared: self, id: request.id() };
         let send =
             |state: &mut State, now| state.protocols.send_prepared(&mut state.node, now, &request);
         let answered = async {
-            if is_local {
+            if *to == self.name {
                 let state = &mut *self.lock();
                 send(state, self.now()).map_err(PreparedRequest::convert_error)?;
                 state.dispatch();
@@ -119,6 +120,10 @@ impl Shared {
             (&mut answer).await.unwrap_or(Err(RequestError::Stopped))
         };
         if let Ok(outcome) = tokio::time::timeout(timeout, answered).await {
+            if outcome.is_ok() {
+                // The answer has removed the request already, so the guard would only contend for the lock.
+                mem::forget(pending);
+            }
             return outcome;
         }
         let error = self.call(|state, time| {
