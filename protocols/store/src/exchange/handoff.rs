@@ -7,7 +7,7 @@
 //! the inherited writes. So no chain of heirs can lead back to its beginning.
 //!
 //! The leaving node checks the heir's version vector. A vector does not show the writes beyond a gap, so the heir
-//! itself checks that it has those writes before it replies as an heir.
+//! itself checks that it has those writes before it replies as an heir. [`inheritance`](super::inheritance) has the heir's side.
 
 use std::collections::BTreeSet;
 
@@ -23,8 +23,6 @@ const FIRST_CANDIDATES: usize = 8;
 #[derive(Debug, Default)]
 pub(super) struct Handoff {
     has_started: bool,
-    /// Whether this node's disk fails, so that a restart would lose the writes that the node inherits.
-    is_disk_failing: bool,
     /// Whether the store had any writes when the handoff started.
     has_writes: bool,
     /// Short vector of this store when the handoff started. Empty before that.
@@ -94,11 +92,6 @@ impl Replica {
         names.iter().for_each(|name| self.request_status(now, name, Transport::Datagram));
     }
 
-    /// Sets whether this node's disk fails. Such a node still fetches all writes, but does not reply as an heir.
-    pub const fn set_disk_failing(&mut self, is_failing: bool) {
-        self.handoff.is_disk_failing = is_failing;
-    }
-
     /// Returns whether there are other members, but none has answered since the handoff started. This node may be
     /// unreachable in that case.
     #[must_use]
@@ -136,21 +129,6 @@ impl Replica {
     /// Returns the role that this node announces in a status.
     pub(super) const fn own_role(&self) -> HandoffRole {
         if self.handoff.has_started { HandoffRole::Leaving } else { HandoffRole::Staying }
-    }
-
-    /// Returns the role that this node announces in its reply to a member's status.
-    pub(super) fn role_in_reply(&self, to: &[u8], status: &ReplicaStatus) -> HandoffRole {
-        if self.handoff.has_started
-            || self.handoff.is_disk_failing
-            || status.role != HandoffRole::Leaving
-        {
-            return self.own_role();
-        }
-        // While other members keep writing, the checksums may never be equal. A whole fetch is then the proof.
-        let has_writes_beyond_gaps = [0, self.store.out_of_order_sum()]
-            .contains(&status.out_of_order)
-            || self.peers.get(to).is_some_and(|peer| peer.is_inherited);
-        if has_writes_beyond_gaps { HandoffRole::Heir } else { HandoffRole::Staying }
     }
 
     /// Records whether the sender of a status is an heir.

@@ -144,6 +144,47 @@ fn a_member_with_a_failing_disk_fetches_but_is_no_heir() {
 }
 
 #[test]
+fn a_member_with_a_disk_is_an_heir_only_when_the_disk_has_saved_the_keys() {
+    let mut world = World::new(7, 2);
+    world.nodes[1].replica.set_saved(0);
+    world.set(0, "k", "v");
+    world.nodes[0].replica.start_handoff();
+    assert!(!finds_heir(&mut world) && world.get(1, "k").is_some());
+    world.nodes[1].replica.save_inheritances(|_| 5);
+    world.nodes[1].replica.set_saved(4);
+    assert!(!finds_heir(&mut world));
+    world.nodes[1].replica.save_inheritances(|_| panic!("one save is enough for a leave"));
+    world.nodes[1].replica.set_saved(5);
+    assert!(finds_heir(&mut world));
+}
+
+#[test]
+fn an_heir_saves_only_after_its_fetch_and_waits_for_no_later_writes() {
+    let mut world = trio();
+    world.lose_memory(1);
+    world.nodes[1].replica.set_saved(0);
+    world.nodes[2].replica.set_disk_failing(true);
+    world.meet();
+    world.nodes[0].replica.start_handoff();
+    for round in 1.. {
+        assert!(round < 100, "the writes of a third member keep the heir from confirming");
+        world.set(2, &format!("later{round}"), "v");
+        let now = world.now(0);
+        world.nodes[0].replica.request_statuses(now);
+        world.run(100);
+        let has_keys = (0..3).all(|key| world.get(1, &format!("k{key}")).is_some());
+        world.nodes[1].replica.save_inheritances(|_| {
+            assert!(has_keys, "the disk would not get all keys");
+            round
+        });
+        world.nodes[1].replica.set_saved(round);
+        if !world.nodes[0].replica.lacks_heir() {
+            break;
+        }
+    }
+}
+
+#[test]
 fn a_member_that_no_datagram_reaches_finds_an_heir() {
     let mut world = trio();
     world.is_silent = |_, to| to == 0;

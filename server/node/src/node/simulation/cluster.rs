@@ -147,10 +147,8 @@ pub(super) struct LeaveRequest {
     pub(super) decommissions: bool,
     /// The keys that the node had when it was told to leave.
     pub(super) keys: BTreeSet<String>,
-    /// The leaving node's keys that no staying node without a disk fault has held since the request.
+    /// The leaving node's keys that no staying node without a disk fault has saved since the request.
     pub(super) keys_without_heir: BTreeSet<String>,
-    /// The staying nodes without a disk fault at the last look. They may have confirmed keys since then.
-    pub(super) heirs: Vec<usize>,
     pub(super) report: oneshot::Receiver<LeaveReport>,
 }
 

@@ -1,5 +1,7 @@
 //! Checks the duration and the report of a leave, against "Stop a node" in the manual.
 
+use std::collections::BTreeSet;
+
 use rumormill::LEAVE_LIMIT;
 
 use super::checks::{PROMPTLY, Verdict, require};
@@ -13,11 +15,11 @@ impl Fleet {
         let run = self.cluster.machines[index].run.as_mut();
         let Some(mut leave) = run.and_then(|run| run.leave.take()) else { return Ok(()) };
         // An heir that is told to leave later is responsible for the inherited keys, so each key needs an heir only once.
-        let mut heirs = core::mem::replace(&mut leave.heirs, self.possible_heirs(index));
-        // A known limit: "An heir confirms the keys that it has in memory", until it notices the fault of its disk.
-        heirs.retain(|&heir| self.has_disk_fault(heir));
-        heirs.extend(&leave.heirs);
-        leave.keys_without_heir.retain(|key| !heirs.iter().any(|&heir| self.has_key(heir, key)));
+        if !leave.keys_without_heir.is_empty() {
+            for heir in self.possible_heirs(index) {
+                leave.keys_without_heir = &leave.keys_without_heir - &self.inherited_keys(heir);
+            }
+        }
         if let Ok(report) = leave.report.try_recv() {
             return self.finish_leave(index, &leave, report);
         }
@@ -45,6 +47,15 @@ impl Fleet {
         heirs
     }
 
+    /// Returns the keys for which a node can stand in. A node with a disk must have saved them.
+    fn inherited_keys(&self, heir: usize) -> BTreeSet<String> {
+        if self.writer(heir).is_some() {
+            self.keys_on_disk(heir)
+        } else {
+            self.keys_in_memory(heir)
+        }
+    }
+
     fn finish_leave(&mut self, index: usize, leave: &LeaveRequest, report: LeaveReport) -> Verdict {
         let has_losses = report.has_losses();
         self.note(format_args!("machine {index} has left, with losses: {has_losses}; {report}"));
@@ -54,7 +65,7 @@ impl Fleet {
         let needs_heir = leave.decommissions || self.writer(index).is_none() || is_unsaved;
         require!(
             has_losses || !needs_heir || leave.keys_without_heir.is_empty(),
-            "no staying node without a disk fault has the keys {:?}",
+            "no staying node without a disk fault has saved the keys {:?}",
             leave.keys_without_heir
         );
         self.check_closed_disk(index, leave, report)?;

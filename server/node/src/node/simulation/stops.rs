@@ -24,15 +24,8 @@ impl Fleet {
         self.note(format_args!("machine {index} is told to leave, for good: {decommissions}"));
         let (reply, report) = oneshot::channel();
         let (at, keys, id) = (self.world.now(), self.keys_in_memory(index), self.run(index).id);
-        let heirs = self.possible_heirs(index);
-        self.run_mut(index).leave = Some(LeaveRequest {
-            at,
-            decommissions,
-            keys_without_heir: keys.clone(),
-            keys,
-            heirs,
-            report,
-        });
+        self.run_mut(index).leave =
+            Some(LeaveRequest { at, decommissions, keys_without_heir: keys.clone(), keys, report });
         self.exemptions.boots.get_mut(&id).unwrap().is_leaving = true;
         self.command(index, Command::LeaveAndReply { decommissions, reply });
         require!(!self.write(index), "machine {index} accepts a write while it leaves");
