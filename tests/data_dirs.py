@@ -68,6 +68,17 @@ def replaced_store(context: Context) -> None:
     expect(node.cli("leave").ok and heir.get("/kv/colour").body == b"red", "the key was not handed over")
 
 
+def replaced_directory(context: Context) -> None:
+    """A node and a server refuse writes once a copy has taken the path of their directory, which still exists."""
+    server = context.cell(["a"]).start()["a"]
+    for member, path in (start_with_key(context), "/kv/shade"), (server, "/v1/kv/shade"):
+        moved = member.data_dir.rename(member.data_dir.with_suffix(".moved"))
+        shutil.copytree(moved, member.data_dir)
+        expect(not member.put(path, "lost").ok, f"{member.name} acknowledges a write that its restart would lose")
+        wait_until(lambda member=member: not member.is_ready(), f"{member.name} notices the replacement")
+        expect_refusal(member, path)
+
+
 def leave_at_once(context: Context) -> None:
     """A leave right after the deletion does not count on the disk."""
     node = start_with_key(context, "--fsync", "always")
@@ -126,4 +137,13 @@ def files_of_root(context: Context) -> None:
 
 
 if __name__ == "__main__":
-    main(deleted_store, emptied_volume, replaced_store, leave_at_once, renamed_directory, deleted_cell, files_of_root)
+    main(
+        deleted_store,
+        emptied_volume,
+        replaced_store,
+        replaced_directory,
+        leave_at_once,
+        renamed_directory,
+        deleted_cell,
+        files_of_root,
+    )
