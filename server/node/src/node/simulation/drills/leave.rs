@@ -126,6 +126,8 @@ impl Fleet {
         } else {
             // A node that wrongly keeps waiting finds an heir after the end of the fault.
             self.begin_fault_for(Fault::CutOff(0), 8 * SECOND);
+            // A status that is still in flight would show the node that it is reachable, and it would rightly keep waiting.
+            self.pass(2 * self.cluster.plan.latency)?;
             self.request_leave(0, rule != Rule::LateDecommission)?;
         }
         if rule == Rule::Abort && self.snapshot(0).is_some() {
