@@ -52,8 +52,8 @@ option_group! {
         #[arg(long, value_name = "on|off", value_parser = switch())]
         pub dedup: Option<bool>,
         /// Whether a broadcast is forwarded as soon as it arrives. If this is off, the next tick forwards the
-        /// broadcast, and links are pruned only with --prune on. For the modes classic and matching [default: off for
-        /// classic, on for matching]
+        /// broadcast, and links are not pruned. For the modes classic and matching [default: off for classic, on for
+        /// matching]
         #[arg(long, value_name = "on|off", value_parser = switch())]
         pub immediate: Option<bool>,
         /// Whether links that deliver duplicates are pruned, so that a tree remains. A pruned link carries only the
