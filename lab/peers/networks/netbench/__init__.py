@@ -1,1 +1,1 @@
-"""The parts of compare.py. README.md describes each module."""
+"""The parts of compare.py."""
