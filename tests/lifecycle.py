@@ -47,6 +47,31 @@ def silent_heir(context: Context) -> None:
     expect(a.wait() == 0 and "nothing that must be handed over" in a.log(), "a has not waited for b")
 
 
+def heir_crashes(context: Context) -> None:
+    """A decommission succeeds only when the heir's disk has all writes, also the last steps of a command on a large key."""
+    size = 40_000
+    b = context.node("b", "--fsync", "no", data_dir=context.folder / "b-data")
+    a = context.node("a", "--fsync", "everysec", join=[b], data_dir=context.folder / "a-data")
+    a.wait_ready()
+    b.wait_ready()
+
+    def count_members(node: Node) -> list:
+        with node.redis() as client:
+            return client.pipeline([["SCARD", "old"], ["SCARD", "new"]])
+
+    with a.redis() as client:
+        for first in range(0, size, 1000):
+            client.pipeline([["SADD", "old", *map(str, range(first, first + 1000))]])
+        wait_until(lambda: count_members(b) == [size, 0], "b has the set")
+        client.pipeline([["RENAME", "old", "new"]])
+    left = a.cli("leave", "--decommission")
+    b.kill()
+    expect(left.ok, "the decommission has failed:", left.text)
+    b.start()
+    b.wait_ready()
+    expect(count_members(b) == [0, size], "the heir has lost a part of the rename:", count_members(b))
+
+
 def late_successor(context: Context) -> None:
     """The last holder of a key hands it to a node whose name is still reserved for the address of a killed process."""
     a, b = start_pair(context)
@@ -297,6 +322,7 @@ if __name__ == "__main__":
     main(
         silent_node_at_start,
         silent_heir,
+        heir_crashes,
         late_successor,
         stranger_at_old_address,
         stranger_with_saved_name,

@@ -127,7 +127,7 @@ impl Leave {
         if !is_drained && waited < drain_limit(self.limit) {
             return;
         }
-        let handoff = store.finish_handoff(waited);
+        let handoff = store.finish_handoff(now, waited);
         // The leave message withdraws the node's services and its vote anyway.
         for channel in [ELECTION, NAMES, SERVICES, INDEXES] {
             node.exempt_from_drain(channel);
