@@ -2,8 +2,8 @@
 # The long parts for other systems and processors
 
 OTHER_SYSTEMS=(aarch64-apple-darwin x86_64-pc-windows-msvc)
-# Rust brings the C library and the linker for this target, and a 64-bit Linux runs its programs.
-TARGET_32_BIT=i686-unknown-linux-musl
+# A 64-bit Linux runs the programs of this target without further libraries, if they are linked statically.
+TARGET_32_BIT=i686-unknown-linux-gnu
 
 # The packages whose tests run in the emulators.
 EMULATED=(rumormill rumormill-net rumormill-mio rumormill-tokio)
@@ -21,10 +21,12 @@ step_platforms() {
 
 # The pinned seeds give the same runs on 32-bit x86.
 step_replay() {
+    install_packages i686-linux-gnu-gcc:{gcc-i686-linux-gnu,libc6-dev-i386-cross}
     rustup target add "$TARGET_32_BIT"
     use_checks_directory
     # Optimising the simulator's tests would take much longer than these few runs do.
-    cargo test --package kv-swarm --test it --target "$TARGET_32_BIT" --config "target.$TARGET_32_BIT.linker='rust-lld'" \
+    cargo test --package kv-swarm --test it --target "$TARGET_32_BIT" --config "target.$TARGET_32_BIT.linker='i686-linux-gnu-gcc'" \
+        --config "target.$TARGET_32_BIT.rustflags='-C target-feature=+crt-static'" \
         --config profile.dev.package.rumormill.opt-level=0 --config profile.dev.package.rumormill-sim.opt-level=0 \
         --config profile.dev.package.kv-swarm.opt-level=0 \
         -- replay::pinned | tee "$OUT/replay.log"
