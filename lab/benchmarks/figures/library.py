@@ -4,7 +4,7 @@ import shutil
 from typing import Any
 
 from .bench import ROOT, Bench
-from .section import FIRMWARE_TARGET, GO, Section, require_program
+from .section import GO, RUST_SOURCE, Section, require_program
 from .text import find, format_number, format_rate, format_seconds, format_table, read_rows
 
 PACKET_TASKS = {
@@ -128,7 +128,7 @@ SECTIONS = [
         minutes=2,
         is_virtual=True,
         builds="lab/footprint",
-        needs=[FIRMWARE_TARGET, require_program("size", "binutils")],
+        needs=[RUST_SOURCE, require_program("size", "binutils")],
     ),
     Section("requests", measure_requests, minutes=1, builds="a Cargo benchmark"),
     Section("deploys", measure_deploys, minutes=10, is_virtual=True, builds="a Cargo benchmark"),

@@ -40,16 +40,16 @@ def require_program(name: str, package: str) -> Tool:
     return Tool(name, f"apt-get install {package}", lambda: shutil.which(name) is not None)
 
 
-def has_firmware_target() -> bool:
+def has_rust_source() -> bool:
     if not shutil.which("rustup"):
         return False
-    listed = subprocess.run(["rustup", "target", "list", "--installed"], capture_output=True, text=True, check=False)
-    return "thumbv7em-none-eabihf" in listed.stdout
+    listed = subprocess.run(["rustup", "component", "list", "--installed"], capture_output=True, text=True, check=False)
+    return "rust-src" in listed.stdout
 
 
 ROOT_USER = Tool("root", "run this section with sudo", lambda: os.geteuid() == 0)
 GO = Tool("go", "install Go from https://go.dev/dl/", lambda: shutil.which("go") is not None)
-FIRMWARE_TARGET = Tool("the Cortex-M target", "rustup target add thumbv7em-none-eabihf", has_firmware_target)
+RUST_SOURCE = Tool("rust-src", "rustup component add rust-src", has_rust_source)
 ETCD = require_program("etcd", "etcd-server")
 IP = require_program("ip", "iproute2")
 REDIS_SERVER = require_program("redis-server", "redis-server")
