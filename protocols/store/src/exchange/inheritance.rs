@@ -9,7 +9,7 @@ use crate::store::Store;
 use crate::vector::VersionVector;
 use crate::wire::{HandoffRole, ReplicaStatus};
 
-/// How far the writes of a leaving member have come on their way to this node's disk.
+/// The progress of a leaving member's writes on their way to this node's disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Inheritance {
     /// The store may lack writes of this vector, which is the first that the member has sent during its leave. We do not wait
@@ -21,7 +21,7 @@ pub(super) enum Inheritance {
     Saving(u64),
 }
 
-/// What the replica knows about this node's disk.
+/// The state of this node's disk, which decides whether the node may reply as an heir.
 #[derive(Debug, Default)]
 pub(super) struct HeirDisk {
     /// Number of the last durable change, or `None` if this node has no disk.
