@@ -182,13 +182,17 @@ step_explore_long() {
 
 # The libraries have fitting licences, build with the oldest Rust, and work as packages and as git dependencies.
 step_packages() {
-    local oldest
+    local oldest toolchain
     command -v cargo-deny >/dev/null || cargo install cargo-deny --locked --debug
     check cargo deny check --hide-inclusion-graph licenses bans sources
 
     oldest=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
-    rustup toolchain list | grep "^$oldest" >/dev/null || rustup toolchain install "$oldest" --profile minimal
-    check cargo "+$oldest" check "${LIBRARIES[@]/#/--package=}"
+    # Any patch release of that version will do, but rustup finds a toolchain only by the name under which it was installed.
+    if ! toolchain=$(rustup toolchain list | grep -oE -m 1 "^${oldest}[.-][^ ]+"); then
+        toolchain=$oldest
+        rustup toolchain install "$toolchain" --profile minimal
+    fi
+    check cargo "+$toolchain" check "${LIBRARIES[@]/#/--package=}"
 
     use_packages
     use_git_dependencies
@@ -217,8 +221,7 @@ use_git_dependencies() {
     {
         printf '[workspace]\n[package]\nname = "program"\nedition = "2024"\n[dependencies]\n'
         printf 'tokio = { version = "1", features = ["macros", "rt-multi-thread"] }\n'
-        # The store goes by its released name.
-        for library in "${LIBRARIES[@]/rumormill-store/kv-store}" rumormill-coord; do
+        for library in "${LIBRARIES[@]}" rumormill-coord; do
             echo "$library = { git = '$url' }"
         done
     } >"$program/Cargo.toml"
