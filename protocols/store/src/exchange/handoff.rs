@@ -23,6 +23,8 @@ const FIRST_CANDIDATES: usize = 8;
 #[derive(Debug, Default)]
 pub(super) struct Handoff {
     has_started: bool,
+    /// Whether this member is about to leave, and so replies to nobody as an heir.
+    pub(super) refuses_inheritances: bool,
     /// Whether the store had any writes when the handoff started.
     has_writes: bool,
     /// Short vector of this store when the handoff started. Empty before that.
@@ -47,6 +49,11 @@ impl Replica {
             || !self.store.origins.ledger.is_empty()
             || self.store.out_of_order_sum() != 0;
         self.handoff = Handoff { has_started: true, has_writes, target, ..Handoff::default() };
+    }
+
+    /// Stops replying as an heir. Call this if the member has begun to leave, but cannot start its handoff yet.
+    pub const fn refuse_inheritances(&mut self) {
+        self.handoff.refuses_inheritances = true;
     }
 
     /// Requests the status of each member that has not confirmed all writes yet.

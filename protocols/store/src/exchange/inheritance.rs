@@ -85,6 +85,7 @@ impl Replica {
     /// Returns the role that this node announces in its reply to a member's status.
     pub(super) fn role_in_reply(&self, to: &[u8], status: &ReplicaStatus) -> HandoffRole {
         let is_heir = self.own_role() == HandoffRole::Staying
+            && !self.handoff.refuses_inheritances
             && status.role == HandoffRole::Leaving
             && self.has_writes_beyond_gaps(to, status)
             && self.is_inheritance_safe(self.peers.get(to));

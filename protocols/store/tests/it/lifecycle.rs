@@ -144,6 +144,15 @@ fn a_member_with_a_failing_disk_fetches_but_is_no_heir() {
 }
 
 #[test]
+fn a_member_that_is_about_to_leave_fetches_but_is_no_heir() {
+    let mut world = World::new(7, 2);
+    world.nodes[1].replica.refuse_inheritances();
+    world.set(0, "k", "v");
+    world.nodes[0].replica.start_handoff();
+    assert!(!finds_heir(&mut world) && world.get(1, "k").is_some());
+}
+
+#[test]
 fn a_member_with_a_disk_is_an_heir_only_when_the_disk_has_saved_the_keys() {
     let mut world = World::new(7, 2);
     world.nodes[1].replica.set_saved(0);

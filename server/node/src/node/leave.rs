@@ -177,13 +177,19 @@ pub(crate) struct LeaveReport {
 impl LeaveReport {
     /// Returns whether the node has given up keys or messages that it had acknowledged.
     pub(crate) const fn has_losses(&self) -> bool {
-        self.handoff.may_lose_keys() || self.unsent > 0 || !self.gossip.is_empty()
+        self.handoff.may_lose_keys()
+            || self.handoff.is_bulk_write_unfinished()
+            || self.unsent > 0
+            || !self.gossip.is_empty()
     }
 }
 
 impl fmt::Display for LeaveReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.handoff.fmt(f)?;
+        if self.handoff.is_bulk_write_unfinished() {
+            f.write_str("; it gave up the rest of a command on a large key, so check that key")?;
+        }
         let losses = [
             (self.unsent, "published message(s) that it had not sent yet"),
             (self.gossip.broadcasts, "broadcast(s) that a member may lack"),

@@ -39,10 +39,10 @@ struct DiskState {
 
 /// A handle of a disk, which the machine and its process share.
 #[derive(Clone, Debug, Default)]
-pub(super) struct MemoryDisk(Rc<RefCell<DiskState>>);
+pub(in crate::node) struct MemoryDisk(Rc<RefCell<DiskState>>);
 
 impl MemoryDisk {
-    pub(super) fn open(&self) -> OpenedDisk {
+    pub(in crate::node) fn open(&self) -> OpenedDisk {
         let state = &mut *self.0.borrow_mut();
         let Content {
             records,
@@ -98,7 +98,7 @@ impl MemoryDisk {
     }
 
     /// Makes all changes durable, and returns the number of the last one.
-    pub(super) fn sync(&self) -> u64 {
+    pub(in crate::node) fn sync(&self) -> u64 {
         let state = &mut *self.0.borrow_mut();
         if let Some(content) = state.unsynced.take() {
             state.durable = content;
@@ -119,7 +119,7 @@ impl MemoryDisk {
     }
 
     /// Decodes the durable keys. Returns `None` if the store has never been saved.
-    pub(super) fn read_store(&self) -> Option<Store> {
+    pub(in crate::node) fn read_store(&self) -> Option<Store> {
         let Content { known, records, .. } = &self.0.borrow().durable;
         (!known.is_empty()).then(|| {
             let own = kv_store::saved::writer(known).unwrap();

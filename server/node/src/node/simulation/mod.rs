@@ -31,7 +31,7 @@
 mod checks;
 mod cluster;
 mod coverage;
-mod disk;
+pub(super) mod disk;
 mod drills;
 mod exemptions;
 mod faults;
