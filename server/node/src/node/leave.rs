@@ -188,7 +188,8 @@ impl fmt::Display for LeaveReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.handoff.fmt(f)?;
         if self.handoff.is_bulk_write_unfinished() {
-            f.write_str("; it gave up the rest of a command on a large key, so check that key")?;
+            // The remaining steps may still fit into the announcement of the leave.
+            f.write_str("; a command on a large key may be partly applied, so check that key")?;
         }
         let losses = [
             (self.unsent, "published message(s) that it had not sent yet"),
