@@ -55,8 +55,8 @@ step_arm() {
     export CARGO_TARGET_AARCH64_UNKNOWN_LINUX_MUSL_LINKER=rust-lld CARGO_TARGET_AARCH64_UNKNOWN_LINUX_MUSL_RUNNER=qemu-aarch64
     # qemu runs unoptimised code so slowly that optimising everything repays the longer build.
     export RUSTC_WRAPPER='' CARGO_PROFILE_DEV_OPT_LEVEL=1
-    # The skipped test starts its own program again, which the host's kernel cannot execute.
-    test_emulated aarch64-unknown-linux-musl --tests -- --skip the_variable_replaces_the_seeds
+    # The skipped tests start their own program again, which the host's kernel cannot execute.
+    test_emulated aarch64-unknown-linux-musl --tests -- --skip the_variable_replaces_the_seeds --skip an_operator_consents_with_the_word
     test_emulated aarch64-unknown-linux-musl --doc
 }
 
