@@ -6,6 +6,7 @@ use std::process::{Child, Command, Stdio};
 
 use crate::common::{Dir, binary, refusal, signal_process, wait_for};
 use kv_lab::report::Results;
+use kv_lab::trace::{self, Event};
 use serde_json::Value;
 
 /// Environment variable that marks every process of a test, with the test's folder as value.
@@ -446,9 +447,21 @@ fn nodes_of_another_host_are_killed_too() {
     wait_no_orphans(&dir);
 }
 
-/// Runs an experiment with the given value of `KV_DEMO_INSECURE`. Returns the bytes of a datagram, and the
-/// keys that the agents have received.
-fn bytes_and_keys(variable: &str, flags: &[&str]) -> (f64, Vec<Value>) {
+/// Returns the length of a datagram with nothing but the rumour, from the writer's trace of a classic run.
+fn smallest_datagram(dir: &Dir) -> u32 {
+    let path = dir.path().join("out/runs/hypercube-1-classic-0/Node1.log");
+    let events = trace::read(&path).unwrap().events;
+    let lengths = events.iter().filter_map(|event| match event {
+        Event::Send { bytes, .. } => Some(*bytes),
+        _ => None,
+    });
+    // A mean would differ between runs, because a probe or an ack sometimes carries the rumour too.
+    lengths.min().unwrap()
+}
+
+/// Runs an experiment with the given value of `KV_DEMO_INSECURE`. Returns the length of the writer's smallest
+/// datagram, and the keys that the agents have received.
+fn bytes_and_keys(variable: &str, flags: &[&str]) -> (u32, Vec<Value>) {
     let dir = Dir::new("keys");
     let (agent, input) = (env!("CARGO_BIN_EXE_kv-demo"), dir.path().join("input"));
     let launcher = script(&dir, &format!("tee -a '{}' | '{agent}' agent\n", input.display()));
@@ -458,8 +471,6 @@ fn bytes_and_keys(variable: &str, flags: &[&str]) -> (f64, Vec<Value>) {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let run = &serde_json::from_slice::<Value>(&output.stdout).unwrap()["runs"][0];
     assert_eq!(run["convergence_rate"], 1.0, "{run}");
-    let number = |field: &str| run[field].as_f64().unwrap();
-    let bytes_per_datagram = number("bytes_in_window") / number("datagrams_in_window");
     let input = std::fs::read_to_string(input).unwrap();
     let messages = input.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
     let nodes = messages.filter(|message| message["job"]["task"]["do"] == "node");
@@ -470,7 +481,7 @@ fn bytes_and_keys(variable: &str, flags: &[&str]) -> (f64, Vec<Value>) {
         assert_eq!(search.unwrap().code(), Some(1), "the key is in no file of the results");
         assert!(!String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).contains(&key));
     }
-    (bytes_per_datagram, keys)
+    (smallest_datagram(&dir), keys)
 }
 
 #[test]
@@ -484,6 +495,6 @@ fn nodes_on_hosts_share_a_fresh_key_unless_the_user_waives_it() {
     {
         let (clear, keys) = bytes_and_keys(variable, flags);
         assert_eq!(keys, [Value::Null, Value::Null]);
-        assert!(encrypted > clear + 20.0, "a datagram has {encrypted} bytes, and {clear} in clear");
+        assert_eq!(encrypted, clear + 1 + 12 + 16, "encryption adds a version, a nonce and a tag");
     }
 }
