@@ -73,7 +73,7 @@ spec:
             matchLabels: {app: kv-demo-cell}
       containers:
         - name: server
-          image: registry.example.org/kv-demo:0.2.0
+          image: registry.example.org/kv-demo:0.3.0
           command: [kv-demo, cell]
           args:
             # Only counts while there is no cell: later servers join the cell that runs.

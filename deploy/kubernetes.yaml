@@ -69,7 +69,7 @@ spec:
             matchLabels: {app: kv-demo}
       containers:
         - name: node
-          image: registry.example.org/kv-demo:0.2.0
+          image: registry.example.org/kv-demo:0.3.0
           args:
             # The second name belongs to kubernetes-cell.yaml. A node forwards keys and locks to the servers that it meets.
             - --join=kv-demo-members,kv-demo-cell-members

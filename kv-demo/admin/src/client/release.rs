@@ -12,7 +12,7 @@ use crate::routing::LOOKUP_TIMEOUT;
 
 const OWN_VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The last release. The numbers alone do not show which release came before a new series, so `.ci/begin-release` sets this.
-const PREVIOUS_RELEASE: &str = "0.1.9";
+const PREVIOUS_RELEASE: &str = "0.2.0";
 
 impl NodeClient {
     /// Explains a response by the server's age, if the server lacks the requested route and is too old.

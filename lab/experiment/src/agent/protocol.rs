@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! coordinator ─► agent                            agent ─► coordinator
-//!                                                 {"news":"hello","version":"0.2.0","protocol":5}
+//!                                                 {"news":"hello","version":"0.3.0","protocol":5}
 //! {"wish":"ping","t":170}                         {"news":"pong","ping":170,"received":…,"sent":…}
 //! {"wish":"spawn","index":8,"bind":"192.0.2.2",…} {"news":"report","index":8,"report":{…}}
 //! {"wish":"order","index":8,"order":{…}}          {"news":"ended","index":8,"last_words":"…"}
