@@ -195,12 +195,12 @@ impl Store {
         Floor { writes: writes.collect(), ..*floor }
     }
 
-    /// Merges records. Returns the total length of the keys and values for which there was no room.
-    pub(crate) fn merge_records(&mut self, records: Vec<Record>) -> usize {
+    /// Merges records. Returns the number of records for which there was no room, and the length of their keys and values.
+    pub(crate) fn merge_records(&mut self, records: Vec<Record>) -> (u64, usize) {
         let refused = records.into_iter().filter_map(|(key, item)| {
             let len = key.len() + item.value_len();
             (!self.merge(&key, item)).then_some(len)
         });
-        refused.sum()
+        refused.fold((0, 0), |(count, total), len| (count + 1, total + len))
     }
 }

@@ -53,16 +53,13 @@ impl Replica {
         if !peer.is_responsive {
             // A silent member needs a status request. We omit our version vector, which would make it start a fetch.
             let question = ReplicaStatus {
+                wants_reply: true,
+                completeness: self.completeness,
                 wall_ms: now.wall_ms,
                 ledger: self.store.origins.ledger.checksum(),
                 ..ReplicaStatus::default()
             };
-            self.queue_status(
-                now,
-                to,
-                &ReplicaStatus { wants_reply: true, ..question },
-                Transport::Datagram,
-            );
+            self.queue_status(now, to, &question, Transport::Datagram);
             return;
         }
         let requests = &mut peer.ack_requests;

@@ -73,6 +73,8 @@ pub(super) struct Fetch {
     is_handoff: bool,
     /// Greatest size of the store in bytes at which a record was skipped for lack of room. `None` if all have fitted.
     full_at: Option<usize>,
+    /// Number of the skipped records.
+    refused_count: u64,
     /// Total length of the skipped keys and values in bytes.
     refused_len: usize,
     retry_at: u64,
@@ -184,10 +186,11 @@ impl Replica {
 
     /// Ends a fetch that has skipped writes. The store must not adopt the member's vector, or it would never ask for
     /// those writes again.
-    fn pause_fetching(&mut self, now: Now, full_at: usize, refused_len: usize) {
+    fn pause_fetching(&mut self, now: Now, from: &[u8], full_at: usize, refused_len: usize) {
         self.full_until =
             now.steady_ms + FULL_PAUSE_MS.max(refused_len as u64 / REFUSED_BYTES_PER_MS);
         self.resume_below = full_at.saturating_sub(VALUE_LEN_MAX);
+        self.finish_report(from);
         self.finish_initial_sync();
     }
 
@@ -242,6 +245,7 @@ impl Replica {
             fallback: None,
             is_handoff: self.peers[from].role == Some(HandoffRole::Leaving),
             full_at: None,
+            refused_count: 0,
             refused_len: 0,
             retry_at: 0,
         };
@@ -308,7 +312,10 @@ impl Replica {
             match fetch.sent_via {
                 Transport::Datagram => self.send_request(now, fetch, Transport::Stream),
                 // A stream loses nothing, so the fetch ends here. A later status starts a new fetch.
-                Transport::Stream => self.fetch_timer.on_wait_ended(now.steady_ms),
+                Transport::Stream => {
+                    self.fetch_timer.on_wait_ended(now.steady_ms);
+                    self.stalled_source = Some(fetch.from);
+                }
             }
         }
     }
@@ -345,6 +352,7 @@ impl Replica {
     }
 
     pub(super) fn on_batch(&mut self, now: Now, from: &[u8], batch: Batch, via: Transport) {
+        self.stalled_source.take_if(|_| via == Transport::Stream);
         let is_expected = |fetch: &mut Fetch| {
             let is_it = *fetch.from == *from && fetch.want.exchange == batch.exchange;
             is_it && matches!(fetch.stage, Stage::AwaitingBatch)
@@ -438,8 +446,9 @@ impl Replica {
     fn merge_some(&mut self, fetch: &mut Fetch, records: &mut Vec<Record>) {
         let rest = records.len().saturating_sub(MERGED_MAX);
         // A full store keeps fetching, because the deletes that make room may come after the writes that need the room.
-        let refused_len = self.store.merge_records(records.split_off(rest));
-        if refused_len > 0 {
+        let (refused_count, refused_len) = self.store.merge_records(records.split_off(rest));
+        if refused_count > 0 {
+            fetch.refused_count += refused_count;
             fetch.refused_len += refused_len;
             fetch.full_at = fetch.full_at.max(Some(self.store.counted_bytes()));
         }
@@ -499,19 +508,23 @@ impl Replica {
     /// Adopts the result of a fetch, unless the store had no room for a write or has none for the ledger.
     fn finish_fetch(&mut self, now: Now, fetch: &Fetch, coverage: &Coverage) {
         if let Some(full_at) = fetch.full_at {
-            return self.pause_fetching(now, full_at, fetch.refused_len);
+            let origins = &self.store.origins;
+            let offered = coverage.cover.iter().map(|&(it, number)| (origins.get(it).id, number));
+            self.refusals.add(fetch.refused_count, &offered.collect());
+            return self.pause_fetching(now, &fetch.from, full_at, fetch.refused_len);
         }
         // A fetch without a cover has brought only writes beyond gaps, which no vector shows.
         if !coverage.cover.is_empty() {
             if !self.store.adopt(coverage) {
                 // Deleting keys makes no room in the ledger, so no size of the store ends this pause early.
-                return self.pause_fetching(now, 0, 0);
+                return self.pause_fetching(now, &fetch.from, 0, 0);
             }
             if coverage.ledger.is_some() {
                 self.on_ledger_adopted();
             }
         }
         self.fetch_timer.on_caught_up();
+        self.stalled_source = None;
         self.forget_source(&fetch.from);
         if let Some(peer) = self.peers.get_mut(&fetch.from) {
             peer.is_inherited |= fetch.is_handoff;

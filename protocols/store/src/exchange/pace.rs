@@ -68,8 +68,7 @@ pub(super) struct FetchTimer {
 
 impl FetchTimer {
     pub(super) fn on_request(&mut self, now_ms: u64) {
-        // After a long pause, the last unfinished fetch says nothing about the present lag.
-        if now_ms > self.requested_at + self.stream_timeout_ms() + BEHIND_AFTER_MS {
+        if !self.is_lagging(now_ms) {
             self.lagging_since = None;
         }
         self.lagging_since.get_or_insert(now_ms);
@@ -92,6 +91,12 @@ impl FetchTimer {
     /// Returns the time at which the pending request has taken much longer than the previous one.
     pub(super) const fn stalls_at(&self) -> u64 {
         self.requested_at + STALLED_AFTER_MS + 2 * self.waited_ms
+    }
+
+    /// Returns whether the last fetch has not caught up. After a long pause, that fetch says nothing about the present lag.
+    pub(super) fn is_lagging(&self, now_ms: u64) -> bool {
+        self.lagging_since.is_some()
+            && now_ms <= self.requested_at + self.stream_timeout_ms() + BEHIND_AFTER_MS
     }
 
     pub(super) fn is_behind(&self, now_ms: u64) -> bool {
