@@ -125,6 +125,10 @@ pub(crate) enum Command {
     ///
     /// The member's name can be reused at once, and the node no longer tries to reach the member. Each node
     /// has its own list.
+    ///
+    /// At a node whose new store waits for a member or a seed, the command also gives up the keys that only this
+    /// member or seed may have. Once the node waits for nothing else, its store counts as complete, and all other new
+    /// nodes load it.
     Forget(ForgetArgs),
     /// Make a node leave the cluster, and wait until it has stopped.
     ///

@@ -42,7 +42,7 @@ pub(crate) struct ForgetArgs {
     /// Address of the node's HTTP API
     #[arg(long, value_name = "HOST:PORT", value_parser = values::one_http_addr, default_value = HTTP_DEFAULT)]
     http: SeedAddr,
-    /// Name of the member, as shown by `kv-demo members`
+    /// Name of the member, as shown by `kv-demo members`, or a seed for which a new store waits
     #[arg(value_name = "NAME")]
     name: String,
 }

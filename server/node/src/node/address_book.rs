@@ -154,13 +154,13 @@ impl AddressBook {
         self.entries.values().filter(|entry| entry.is_unmet()).map(|entry| entry.addr)
     }
 
-    /// Drops an absent member. Returns whether the address book had such a member.
-    pub(super) fn forget(&mut self, name: &str) -> bool {
-        let before = self.entries.len();
-        self.entries
-            .retain(|known, entry| entry.expires_at.is_none() || !names::is_called(known, name));
+    /// Drops an absent member. Returns the member's address, if the address book had such a member.
+    pub(super) fn forget(&mut self, name: &str) -> Option<SocketAddr> {
         self.members_version = None;
-        self.entries.len() < before
+        let dropped = self.entries.extract_if(.., |known, entry| {
+            entry.expires_at.is_some() && names::is_called(known, name)
+        });
+        dropped.last().map(|(_, entry)| entry.addr)
     }
 
     /// Reads the member list. Returns the encoded address book if the caller must save it.
@@ -410,7 +410,7 @@ mod tests {
     #[test]
     fn a_member_that_only_the_address_book_has_can_be_forgotten() {
         let mut address_book = AddressBook::restore(Instant::ZERO, FORMAT_1.into());
-        assert!(!address_book.forget("c") && address_book.forget("b"));
+        assert!(address_book.forget("c").is_none() && address_book.forget("b").is_some());
         assert_eq!(run_alone(address_book, 0), EMPTY);
     }
 

@@ -53,8 +53,12 @@ impl SeedAnswers {
 
 /// Returns the setting `--join` as texts. They omit the default port, so that both spellings of a seed are equal.
 pub(super) fn seed_texts(addrs: &[SocketAddr], names: &SeedNames) -> BTreeSet<String> {
-    let default_port = format!(":{SEED_PORT}");
     let names = names.hosts().map(|host| host.text().to_owned());
     let texts = addrs.iter().map(ToString::to_string).chain(names);
-    texts.map(|text| text.trim_end_matches(&default_port).to_owned()).collect()
+    texts.map(|text| without_default_port(&text).to_owned()).collect()
+}
+
+/// Removes the default port from the text of a seed.
+pub(super) fn without_default_port(seed: &str) -> &str {
+    seed.trim_end_matches(&format!(":{SEED_PORT}"))
 }

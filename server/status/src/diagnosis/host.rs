@@ -1,7 +1,7 @@
 //! Findings about the machine on which a node or a cell's server runs.
 
 use super::evidence::Evidence;
-use super::{NEARLY_FULL_PERCENT, enumerate, is_nearly_full};
+use super::{LACKS_REFUSED_KEYS, NEARLY_FULL_PERCENT, REFUSED_KEYS_FIX, enumerate, is_nearly_full};
 use crate::answers::HostFault;
 use crate::membership::problems::Problem;
 
@@ -32,6 +32,9 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Problem> {
             "a TLS certificate expires soon"
         };
         found.push(Problem::new(what, "renew the file that the log names, which needs no restart"));
+    }
+    if evidence.figure("kv_refused_keys") > 0 {
+        found.push(Problem::new(LACKS_REFUSED_KEYS, REFUSED_KEYS_FIX));
     }
     let off = evidence.figure("kv_clock_off_ms");
     if off > CLOCK_OFF_MAX_MS {

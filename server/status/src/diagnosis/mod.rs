@@ -34,10 +34,15 @@ pub use services::FailingCheck;
 
 use crate::membership::problems::{Problem, Problems};
 
-/// The start of a line in which a node names the members that it awaits. The fix follows after the last colon.
+/// The words after which a node names the members or seeds that it awaits. The fix follows after the last colon.
 pub const WAITS_FOR: &str = "the node waits for ";
 /// The start of a warning in which a node names the nodes that it has lost. The fix follows after the last colon.
 pub const ALONE_AFTER_LOSING: &str = "the node is alone after losing ";
+/// The problem of a node that denies acknowledged keys, because they did not fit.
+pub const LACKS_REFUSED_KEYS: &str =
+    "the store lacks keys of other nodes, because it or the store that it has loaded was full";
+/// The fix for [`LACKS_REFUSED_KEYS`].
+pub const REFUSED_KEYS_FIX: &str = "delete keys, and the missing ones then arrive";
 /// The words with which a node refuses to forward a request to a server in `--cell`.
 pub const OTHER_CELL: &str = "it belongs to another cell than the one that this node uses. List the servers of only one \
      cell in --cell, and restart the node";
@@ -84,7 +89,8 @@ pub fn diagnose(evidence: &Evidence) -> Vec<Problem> {
 /// Reports the members that the node awaits. Only the node knows them, so no other finding can stand in for this one.
 fn wait_finding(evidence: &Evidence) -> Option<Problem> {
     let mut lines = evidence.unready.iter().chain(&evidence.warnings);
-    let (awaited, fix) = lines.find_map(|line| line.strip_prefix(WAITS_FOR))?.rsplit_once(": ")?;
+    let (awaited, fix) =
+        lines.find_map(|line| Some(line.split_once(WAITS_FOR)?.1))?.rsplit_once(": ")?;
     Some(Problem::new(format!("the node waits for {awaited}"), fix))
 }
 

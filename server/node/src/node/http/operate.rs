@@ -161,8 +161,9 @@ pub(super) async fn forget(
     let name = QueryParams::read(query.as_deref(), &["name"])?.text("name")?;
     let name = name.ok_or_else(|| bad_request("the name is missing: add ?name=NAME"))?;
     permit.record_change(Some(name.as_bytes()));
-    let refused =
-        format!("no member `{name}` has failed or left: kv-demo members shows the states");
+    let refused = format!(
+        "no member `{name}` has failed or left, and the node waits for no such seed: kv-demo members shows the states"
+    );
     if send_command(&state.handle, |reply| Command::Forget { name, reply }).await? {
         Ok("the node has forgotten the member\n")
     } else {

@@ -33,6 +33,7 @@ use crate::node::command::Command;
 use crate::node::leader::LeaderError;
 use crate::node::metrics;
 use crate::node::snapshot::NodeSnapshot;
+use crate::node::unready::Unready;
 use crate::permit::{Permit, fold_service_name};
 use crate::services::{failing_checks, first_service_names, service_names, services_named};
 
@@ -153,13 +154,14 @@ pub(super) async fn readiness(
     // Other parameters are ignored, because some probes add one to get past caches.
     let needs_others =
         QueryParams::pick(query.as_deref(), &["connected"]).boolean("connected")? == Some(true);
-    let (unready, warnings) = read_node(&handle, move |snapshot| {
+    let (unready, is_isolated, warnings) = read_node(&handle, move |snapshot| {
         let isolation = || snapshot.isolation.describe().filter(|_| needs_others);
-        (snapshot.unready().map(|why| why.to_string()).or_else(isolation), snapshot.warnings())
+        let reason = snapshot.unready();
+        let is_isolated = reason.as_ref().is_some_and(Unready::has_reached_no_seed);
+        (reason.map(|why| why.to_string()).or_else(isolation), is_isolated, snapshot.warnings())
     })
     .await?;
     if let Some(why) = unready {
-        let is_isolated = why == kv_config::greeting::NO_SEED_REACHED;
         let code = is_isolated.then_some(kv_common::refusal_code::RefusalCode::NoSeedReached);
         return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why).with_refusal_code(code));
     }

@@ -69,9 +69,9 @@ impl Fleet {
         let watched: Vec<_> = runs.filter(|run| !run.was_ready || run.leave.is_some()).collect();
         self.world.run_until(limit, |world| {
             watched.iter().any(|run| {
-                let (node, time) = (world.node(run.id).unwrap(), virtual_time(world.now()));
-                let app = world.app(run.id).unwrap().app.as_ref();
-                app.map(|app| app.snapshot(node, time)).is_none_or(|it| {
+                let (node, process) = (world.node(run.id).unwrap(), world.app(run.id).unwrap());
+                let time = virtual_time(world.now(), process.skew_ms);
+                process.app.as_ref().map(|app| app.snapshot(node, time)).is_none_or(|it| {
                     it.unready().is_none() || !run.has_served && it.loaded_store().is_some()
                 })
             })

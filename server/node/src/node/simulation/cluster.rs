@@ -69,6 +69,10 @@ pub(super) struct Machine {
     pub(super) addr: SocketAddr,
     pub(super) disk: Option<MemoryDisk>,
     pub(super) moved_store: Option<String>,
+    /// The machine's own `--join`, if it differs from the plan.
+    pub(super) seeds: Option<Vec<SocketAddr>>,
+    /// Milliseconds by which the machine's wall clock is ahead.
+    pub(super) skew_ms: i64,
     /// Whether the machine's name, address or disk has changed since the cluster was last whole.
     pub(super) is_new: bool,
     /// Whether the node cannot find its cluster without a working seed or `kv-demo join`.
@@ -96,7 +100,7 @@ pub(super) struct Run {
     pub(super) has_served: bool,
     /// The peers that have answered the node before its store has served.
     pub(super) sources: Vec<Source>,
-    /// Whether the operator has made the node forget a member.
+    /// Whether the operator has made the node forget a member or a seed.
     pub(super) has_forgotten: bool,
     /// A key that the node has acknowledged under [`Fsync::Always`] before its disk had the key.
     pub(super) unsaved_key: Option<String>,
@@ -178,6 +182,10 @@ pub(super) struct Cluster {
     pub(super) deleted_keys: BTreeSet<String>,
     /// The keys that all nodes had at `whole_at`.
     pub(super) settled_keys: BTreeSet<String>,
+    /// The settled keys that a store has lacked with good reason when it first served, since `whole_at`.
+    pub(super) waived_keys: BTreeSet<String>,
+    /// The last time at which a leave has ended.
+    pub(super) left_at: Option<Instant>,
     /// The last time at which a leave has reported a loss.
     pub(super) loss_reported_at: Option<Instant>,
     last_name: usize,
@@ -201,6 +209,8 @@ impl Cluster {
             keys: BTreeSet::new(),
             deleted_keys: BTreeSet::new(),
             settled_keys: BTreeSet::new(),
+            waived_keys: BTreeSet::new(),
+            left_at: None,
             loss_reported_at: None,
             last_name: 0,
         }

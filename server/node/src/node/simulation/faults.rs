@@ -20,13 +20,13 @@ impl Fleet {
         self.apply_fault();
     }
 
-    /// Fills or breaks the disk of a running node, if it has one, and sends a write before the node can know of that.
+    /// Fills or breaks the disk of a running node, or moves its file, and sends a write before the node can know of that.
     pub(super) fn begin_disk_fault(&mut self, index: usize, lasts: Duration) -> Verdict {
         if self.writer(index).is_none() {
             return Ok(());
         }
-        let fault =
-            *self.chance.pick(&[DiskFault::NearlyFull, DiskFault::Full, DiskFault::Failing]);
+        let faults = [DiskFault::NearlyFull, DiskFault::Full, DiskFault::Failing, DiskFault::Moved];
+        let fault = *self.chance.pick(&faults);
         self.note(format_args!("the disk of machine {index} is {fault:?} for {lasts:.1?}"));
         self.world.call(self.run(index).id, |ctl, process| {
             process.writer.as_mut().unwrap().fault = Some((fault, ctl.now() + lasts));

@@ -124,6 +124,8 @@ impl Fleet {
             addr,
             disk,
             moved_store: None,
+            seeds: None,
+            skew_ms: 0,
             is_new: true,
             needs_join: true,
             is_removed: false,
@@ -143,13 +145,9 @@ impl Fleet {
     }
 
     pub(super) fn process_snapshot(&self, id: ProcessId) -> Option<NodeSnapshot<'_>> {
-        Some(
-            self.world
-                .app(id)?
-                .app
-                .as_ref()?
-                .snapshot(self.world.node(id)?, virtual_time(self.world.now())),
-        )
+        let process = self.world.app(id)?;
+        let time = virtual_time(self.world.now(), process.skew_ms);
+        Some(process.app.as_ref()?.snapshot(self.world.node(id)?, time))
     }
 
     pub(super) fn run(&self, index: usize) -> &Run {
@@ -285,7 +283,10 @@ impl Fleet {
             disk.is_some()
         ));
         let mut boot = Boot::new(&self.cluster, name, setup.bind, self.world.now());
-        let (seeds, seed_names) = self.seeds(Arc::clone(&boot.resolved));
+        let (seeds, seed_names) = match self.cluster.machines[index].seeds.clone() {
+            Some(own_seeds) => (own_seeds, SeedNames::default()),
+            None => self.seeds(Arc::clone(&boot.resolved)),
+        };
         boot.seeds.clone_from(&seeds);
         if disk.as_ref().is_some_and(MemoryDisk::was_opened) {
             boot.saved_addrs.clone_from(&self.cluster.recent_addrs);
@@ -314,13 +315,14 @@ impl Fleet {
                 leave_timeout: None,
                 uptime: Duration::ZERO,
             };
+            process.skew_ms = self.cluster.machines[index].skew_ms;
             let opened = disk.as_ref().map(MemoryDisk::open);
             // A real node cannot open a disk that takes no writes, so the operator has repaired any fault by now.
             process.writer =
                 disk.map(|disk| VirtualWriter::new(disk, self.cluster.plan.sync_takes));
             ctl.call(|node, now| {
                 setup.set_tags(node, now).unwrap();
-                let time = virtual_time(now);
+                let time = virtual_time(now, process.skew_ms);
                 let restored = restore(node, time, opened, &setup, random);
                 process.app = Some(KvApp::start(node, time, restored.unwrap(), settings));
             });

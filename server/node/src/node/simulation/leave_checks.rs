@@ -72,8 +72,12 @@ impl Fleet {
         self.check_healthy_leave(index, leave, report)?;
         let id = self.cluster.machines[index].run.take().unwrap().id;
         self.world.crash(id);
-        // A member that misses the leave message takes the leave for a death.
-        self.exemptions.on_stop(id, self.world.now(), !self.cluster.recent_faults.is_empty());
+        // A member that misses the leave message takes the leave for a death. That needs no fault if several nodes leave
+        // together, because a node may send all copies of its message to nodes that stop before they pass it on.
+        let has_company = self.cluster.left_at.replace(self.world.now()) >= Some(leave.at)
+            || self.running().iter().any(|&other| self.run(other).leave.is_some());
+        let seems_dead = has_company || !self.cluster.recent_faults.is_empty();
+        self.exemptions.on_stop(id, self.world.now(), seems_dead);
         if has_losses {
             self.cluster.loss_reported_at = Some(self.world.now());
         } else if leave.decommissions {

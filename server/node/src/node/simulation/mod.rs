@@ -1,7 +1,7 @@
 //! Runs the real logic of nodes in virtual time, through operators' stories that seeds draw.
 //!
 //! The contract has three parts. Once the faults have ended, a cluster recovers within two minutes with nobody's help,
-//! except that the operator forgets a node which is gone for good if a new store asks for that.
+//! except that the operator forgets a node or a seed which is gone for good, if all stores are new and one asks for that.
 //! Whatever a node reports is true: that it is ready, that a key is missing from its new store, that it waits for somebody,
 //! or that its leave has lost data. And clusters stay apart and leave each other in peace, although they share their
 //! names, their key and a pool of addresses.

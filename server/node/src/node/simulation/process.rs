@@ -20,8 +20,9 @@ use crate::node::name_conflicts::decode_report;
 /// The wall clock at the start of every story, in milliseconds since the Unix epoch.
 const EPOCH_MS: u64 = 1_800_000_000_000;
 
-pub(super) const fn virtual_time(now: Instant) -> Time {
-    Time { now, wall_ms: EPOCH_MS + now.as_micros() / 1_000 }
+/// Returns the time of a machine whose wall clock is `skew_ms` ahead.
+pub(super) const fn virtual_time(now: Instant, skew_ms: i64) -> Time {
+    Time { now, wall_ms: (EPOCH_MS + now.as_micros() / 1_000).saturating_add_signed(skew_ms) }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -55,6 +56,7 @@ impl Host for VirtualHost {
 pub(super) struct Process {
     pub(super) app: Option<KvApp>,
     pub(super) host: VirtualHost,
+    pub(super) skew_ms: i64,
     pub(super) writer: Option<VirtualWriter>,
     pub(super) last_inviter: Option<(NodeName, SocketAddr)>,
 }
@@ -62,7 +64,7 @@ pub(super) struct Process {
 impl Process {
     pub(super) fn command(&mut self, ctl: &mut Ctl<'_>, command: Command) {
         if let Some(app) = &mut self.app {
-            ctl.call(|node, now| app.on_command(node, virtual_time(now), command));
+            ctl.call(|node, now| app.on_command(node, virtual_time(now, self.skew_ms), command));
         }
     }
 }
@@ -74,7 +76,7 @@ impl App for Process {
             self.last_inviter = decode_report(payload);
         }
         let has_left = matches!(event.fact, EventKind::LeaveDone);
-        ctl.call(|node, now| app.on_event(node, virtual_time(now), event));
+        ctl.call(|node, now| app.on_event(node, virtual_time(now, self.skew_ms), event));
         if has_left {
             // Dropping the application passes its last changes to the disk.
             self.app = None;
@@ -87,13 +89,13 @@ impl App for Process {
     fn on_turn(&mut self, ctl: &mut Ctl<'_>) {
         let Some(app) = &mut self.app else { return };
         if let Some(report) = self.writer.as_mut().and_then(|writer| writer.poll(ctl.now())) {
-            ctl.call(|node, now| app.on_command(node, virtual_time(now), report));
+            ctl.call(|node, now| app.on_command(node, virtual_time(now, self.skew_ms), report));
         }
         self.host.has_finished_lookup.set(false);
         ctl.call(|node, now| {
-            app.begin_turn(node, virtual_time(now));
-            app.replicate(node, virtual_time(now));
-            app.end_turn(node, virtual_time(now));
+            app.begin_turn(node, virtual_time(now, self.skew_ms));
+            app.replicate(node, virtual_time(now, self.skew_ms));
+            app.end_turn(node, virtual_time(now, self.skew_ms));
         });
         app.answer_writes();
         if let Some(writer) = &mut self.writer {

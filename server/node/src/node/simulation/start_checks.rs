@@ -1,7 +1,6 @@
 //! Checks what a node says about its readiness, against "When a node is ready" in the manual.
 
 use super::checks::{PROMPTLY, Verdict, require};
-use super::cluster::Seeds;
 use super::coverage::Rule;
 use super::fleet::{Fleet, SECOND};
 use crate::node::unready::Unready;
@@ -11,6 +10,11 @@ impl Fleet {
     pub(super) fn check_readiness(&mut self, index: usize) -> Result<bool, String> {
         let reason = self.snapshot(index).unwrap().unready();
         self.count_state(index, reason.as_ref());
+        require!(
+            !matches!(reason, Some(Unready::ClockSkew(_)))
+                || self.cluster.machines.iter().any(|machine| machine.skew_ms != 0),
+            "machine {index} blames a clock, although all clocks agree"
+        );
         if let Some(reason) = reason {
             if self.run(index).was_ready {
                 self.check_relapse(index, &reason)?;
@@ -83,15 +87,8 @@ impl Fleet {
             boot.seeds.iter().all(|&seed| seed == boot.addr),
             "machine {index} is ready although no seed has answered"
         );
-        let is_unresolved = self.cluster.plan.seeds == Seeds::ReadyNodes
-            && boot.resolved.lock().unwrap().is_empty();
-        let (wait, rule) =
-            if is_unresolved { (30, Rule::ReadyUnresolved) } else { (10, Rule::ReadyAlone) };
-        self.reached.insert(rule);
-        require!(
-            self.age(index) >= wait * SECOND,
-            "machine {index} is ready alone before {wait} s"
-        );
+        self.reached.insert(Rule::ReadyAlone);
+        require!(self.age(index) >= 10 * SECOND, "machine {index} is ready alone before 10 s");
         Ok(())
     }
 

@@ -334,6 +334,7 @@ impl Fleet {
         self.note("the cluster is whole");
         self.cluster.whole_at = self.world.now();
         self.cluster.settled_keys.clone_from(&self.cluster.keys);
+        self.cluster.waived_keys.clear();
         self.cluster.recent_faults.clear();
         self.cluster.recent_addrs = self.addresses();
         for machine in &mut self.cluster.machines {

@@ -9,7 +9,7 @@ use super::disk::MemoryDisk;
 use crate::node::command::Command;
 use crate::node::store_fault::StoreFault;
 
-/// Interval between checks of the free space while nothing is written.
+/// Interval between checks of the free space and the path while nothing is written.
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Delay before a failed sync is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -22,6 +22,8 @@ pub(super) enum DiskFault {
     Full,
     /// Syncs fail, which the writer notices only when it has something to write.
     Failing,
+    /// The store's path leads nowhere, so no write counts as saved until the file is back.
+    Moved,
 }
 
 #[derive(Debug)]
@@ -33,11 +35,11 @@ pub(super) struct VirtualWriter {
     /// The disk's latest fault, and the time of its repair.
     pub(super) fault: Option<(DiskFault, Instant)>,
     /// The error of the last sync.
-    failure: Option<HostFault>,
+    failure: Option<StoreFault>,
     /// Number of the last durable change.
     saved: u64,
     /// The fault in the last report to the node.
-    pub(super) reported: Option<HostFault>,
+    pub(super) reported: Option<StoreFault>,
     /// Whether the node has stopped, and the disk has taken its last changes.
     pub(super) is_closed: bool,
 }
@@ -61,11 +63,12 @@ impl VirtualWriter {
         self.fault.filter(|&(_, ends_at)| now < ends_at).map(|(fault, _)| fault)
     }
 
-    fn sync_error(&self, now: Instant) -> Option<HostFault> {
+    fn sync_error(&self, now: Instant) -> Option<StoreFault> {
         match self.fault_at(now)? {
             DiskFault::NearlyFull => None,
-            DiskFault::Full => Some(HostFault::DiskFull),
-            DiskFault::Failing => Some(HostFault::DiskFails),
+            DiskFault::Full => Some(StoreFault::FULL),
+            DiskFault::Failing => Some(StoreFault::Disk(HostFault::DiskFails)),
+            DiskFault::Moved => Some(StoreFault::Deleted),
         }
     }
 
@@ -83,9 +86,13 @@ impl VirtualWriter {
             return None;
         }
         self.check_at = now + SPACE_CHECK_INTERVAL;
-        let is_full = matches!(self.fault_at(now), Some(DiskFault::NearlyFull | DiskFault::Full));
-        self.reported = self.failure.or(is_full.then_some(HostFault::DiskFull));
-        let report = Command::Saved(self.saved, self.reported.map(StoreFault::Disk));
+        let idle_fault = self.fault_at(now).and_then(|fault| match fault {
+            DiskFault::NearlyFull | DiskFault::Full => Some(StoreFault::FULL),
+            DiskFault::Moved => Some(StoreFault::Deleted),
+            DiskFault::Failing => None,
+        });
+        self.reported = self.failure.or(idle_fault);
+        let report = Command::Saved(self.saved, self.reported);
         (before != (self.saved, self.reported)).then_some(report)
     }
 

@@ -1,6 +1,7 @@
 //! Drills in which a new store cannot get the keys of its cluster, so that its gate must stay closed.
 
-use kv_config::Preset;
+use kv_config::names;
+use rumormill::NodeName;
 use rumormill_sim::Ratio;
 
 use super::super::checks::{Verdict, require};
@@ -35,26 +36,84 @@ impl Fleet {
         self.recover()
     }
 
-    /// Starts two newcomers that have each other as seeds, while the only node with keys stalls for a moment.
-    pub(super) fn start_twins(&mut self) -> Verdict {
-        self.narrow_plan(&[1], &[Seeds::Addresses], HALF);
-        // With the short timeouts of `Local`, the attempt to join would fail during the stall.
-        (self.cluster.plan.has_server, self.cluster.plan.preset) = (false, Preset::Lan);
+    /// Checks for longer than all timeouts of a start that some new nodes refuse their clients.
+    fn expect_lasting_refusals(&mut self, indexes: &[usize]) -> Verdict {
+        self.wait_between(1, 45)?;
+        indexes.iter().try_for_each(|&index| self.expect_refusals(index))
+    }
+
+    /// Starts newcomers that have each other as seeds, while the only node with keys is down or stalls. Perhaps that node
+    /// never returns, and the operator forgets it at one of the newcomers.
+    pub(super) fn start_newcomers_together(&mut self) -> Verdict {
+        self.narrow_plan(&[1], &[Seeds::Addresses], Ratio::ONE);
         self.found_with_keys()?;
-        let (twins, lasts) =
-            ([(); 2].map(|()| self.add_machine()), self.chance.below_duration(6 * SECOND));
-        self.begin_fault_for(Fault::Paused(0), lasts);
-        twins.into_iter().for_each(|twin| self.start(twin));
-        for twin in twins {
-            self.expect_within(60 * SECOND, |fleet| {
-                require!(fleet.serves(twin), "machine {twin} does not serve");
-                Ok(())
-            })?;
+        let count = *self.chance.pick(&[2, 2, 3]);
+        let newcomers: Vec<_> = (0..count).map(|_| self.add_machine()).collect();
+        if self.chance.happens(HALF) {
+            let lasts = self.chance.below_duration(20 * SECOND);
+            self.begin_fault_for(Fault::Paused(0), lasts);
+            return self.recover();
         }
-        require!(
-            !self.reached.contains(&Rule::ServesWithoutHolder),
-            "a twin has served without the keys"
-        );
+        self.stop(&[0])?;
+        newcomers.iter().for_each(|&index| self.start(index));
+        self.pass(20 * SECOND)?;
+        self.expect_lasting_refusals(&newcomers)?;
+        if self.chance.happens(HALF) {
+            let seed = self.cluster.machines[0].addr.to_string();
+            self.forget(newcomers[0], seed);
+            // The server may have listed the node as live, and a name must then be forgotten too.
+            self.forget(newcomers[0], names::text(&self.cluster.machines[0].name));
+            newcomers.iter().try_for_each(|&index| self.expect_ready(index))?;
+        }
+        self.recover()
+    }
+
+    /// Starts a chain of newcomers from its far end. Each has only the next as its seed, and the last has a node that is down.
+    pub(super) fn start_chain_of_newcomers(&mut self) -> Verdict {
+        self.narrow_plan(&[1], &[Seeds::Addresses], Ratio::ONE);
+        self.cluster.plan.has_server = false;
+        self.found_with_keys()?;
+        self.stop(&[0])?;
+        let count = *self.chance.pick(&[2, 3, 4]);
+        let chain: Vec<_> = (0..count).map(|_| self.add_machine()).collect();
+        for &index in chain.iter().rev() {
+            self.cluster.machines[index].seeds = Some(vec![self.cluster.machines[index - 1].addr]);
+            self.start(index);
+            self.wait_between(0, 3)?;
+        }
+        self.expect_lasting_refusals(&chain)?;
+        self.recover()
+    }
+
+    /// Starts two newcomers with a wrong label. They meet each other, but the seeds with the keys refuse them.
+    pub(super) fn start_refused_newcomers(&mut self) -> Verdict {
+        self.narrow_plan(&[1, 2], &[Seeds::Addresses], HALF);
+        self.found_with_keys()?;
+        let newcomers = [(); 2].map(|()| self.add_machine());
+        let label = core::mem::replace(&mut self.cluster.plan.label, "wrong");
+        newcomers.into_iter().for_each(|index| self.start(index));
+        self.cluster.plan.label = label;
+        self.expect_lasting_refusals(&newcomers)?;
+        self.reached.insert(Rule::RefusingSeed);
+        self.stop(&newcomers)?;
+        self.recover()
+    }
+
+    /// Starts a newcomer under the name of a running node, and gives it another name later.
+    pub(super) fn start_twin(&mut self) -> Verdict {
+        self.narrow_plan(&[1, 1, 2], &[Seeds::Addresses, Seeds::Server], HALF);
+        self.found_with_keys()?;
+        let (twin, name) = (self.add_machine(), self.cluster.machines[0].name.clone());
+        let own_name = core::mem::replace(&mut self.cluster.machines[twin].name, name.clone());
+        // The story keeps one process for each name, so it files the twin's process under another name.
+        let original = self.cluster.processes.remove(&name).unwrap();
+        self.start(twin);
+        let process = self.cluster.processes.insert(name, original).unwrap();
+        self.cluster.processes.insert(NodeName::new("twin").unwrap(), process);
+        self.wait_between(0, 30)?;
+        self.expect_lasting_refusals(&[twin])?;
+        self.kill(twin);
+        self.cluster.machines[twin].name = own_name;
         self.recover()
     }
 
@@ -123,6 +182,49 @@ impl Fleet {
                 self.cluster.machines[0].name = self.cluster.new_name();
             }
         }
+        self.recover()
+    }
+
+    /// Kills the only source of a newcomer in the middle of the load, and starts a node that has only the newcomer as its
+    /// seed. Perhaps the operator then gives the source up at the newcomer, which must end the wait of both nodes.
+    pub(super) fn join_half_loaded_node(&mut self) -> Verdict {
+        self.narrow_plan(&[1], ANY_SEEDS, Ratio::ONE);
+        self.found_with_keys()?;
+        for _ in 0..3 {
+            self.write_large_value(0);
+        }
+        let newcomer = self.start_slow_newcomer()?;
+        self.wait_between(1, 3)?;
+        self.kill(0);
+        self.world.set_downlink(self.run(newcomer).id, None);
+        self.wait_between(0, 30)?;
+        let follower = self.add_machine();
+        self.cluster.machines[follower].seeds = Some(vec![self.cluster.machines[newcomer].addr]);
+        self.start(follower);
+        self.pass(20 * SECOND)?;
+        self.expect_lasting_refusals(&[newcomer, follower])?;
+        self.reached.insert(Rule::HalfLoadedPeer);
+        if self.chance.happens(HALF) {
+            self.forget(newcomer, names::text(&self.cluster.machines[0].name));
+            self.expect_ready(follower)?;
+            self.reached.insert(Rule::ForgetSource);
+        }
+        self.recover()
+    }
+
+    /// Interrupts the first load of a newcomer, and removes one of its sources before the newcomer starts again.
+    pub(super) fn resume_load_without_source(&mut self) -> Verdict {
+        self.narrow_plan(&[3], &[Seeds::Addresses, Seeds::Server], Ratio::ONE);
+        self.found_with_keys()?;
+        for _ in 0..3 {
+            self.write_large_value(0);
+        }
+        self.recover()?;
+        let newcomer = self.start_slow_newcomer()?;
+        self.wait_between(1, 3)?;
+        self.world.set_downlink(self.run(newcomer).id, None);
+        self.kill(newcomer);
+        self.leave(&[2], true)?;
         self.recover()
     }
 }

@@ -19,7 +19,7 @@ use super::story::Story;
 /// Number of drills that each seed runs.
 const DRILLS_PER_SEED: usize = 3;
 
-const DRILLS: [Story; 22] = [
+const DRILLS: [Story; 28] = [
     Fleet::silence_newcomer,
     Fleet::leave_beside_faulty_disk,
     Fleet::boot_before_network,
@@ -41,7 +41,13 @@ const DRILLS: [Story; 22] = [
     Fleet::start_without_seed,
     Fleet::wipe_first_node,
     Fleet::lose_source,
-    Fleet::start_twins,
+    Fleet::start_newcomers_together,
+    Fleet::start_chain_of_newcomers,
+    Fleet::start_refused_newcomers,
+    Fleet::start_twin,
+    Fleet::start_with_wrong_clock,
+    Fleet::join_half_loaded_node,
+    Fleet::resume_load_without_source,
 ];
 
 /// The kinds of seeds through which a node finds even a peer that is not ready.

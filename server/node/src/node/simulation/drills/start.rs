@@ -1,5 +1,6 @@
 //! Drills in which a starting node and its peers answer each other late or never.
 
+use kv_config::names;
 use rumormill_sim::Ratio;
 
 use super::super::checks::{Verdict, require};
@@ -63,7 +64,8 @@ impl Fleet {
         let is_unanswered = self.is_unanswered(newcomer);
         // An answer may have been on its way. The newcomer then waits for its sources, whatever a bystander says.
         let has_answer = self.snapshot(newcomer).unwrap().store_service.acks().next().is_some();
-        if self.cluster.plan.has_server && !has_answer {
+        // A server's answer does not stand in for those of other seeds.
+        if self.cluster.plan.seeds == Seeds::Server && !has_answer {
             self.expect_ready(newcomer)?;
             self.reached.insert(Rule::Bystander);
             return self.recover();
@@ -73,10 +75,14 @@ impl Fleet {
             matches!(fleet.snapshot(newcomer).unwrap().unready(), Some(Unready::GoneNodes(_)))
         };
         if is_unanswered {
-            require!(awaits_gone(self), "machine {newcomer} does not wait for the gone nodes");
+            let has_bystander = self.cluster.plan.has_server;
+            require!(
+                awaits_gone(self) || has_bystander,
+                "machine {newcomer} does not wait for the gone nodes"
+            );
             require!(!self.serves(newcomer), "machine {newcomer} serves without any answer");
             for index in victims {
-                self.forget(newcomer, &self.cluster.machines[index].name.clone());
+                self.forget(newcomer, names::text(&self.cluster.machines[index].name));
             }
             require!(!awaits_gone(self), "machine {newcomer} waits for forgotten nodes");
             require!(self.serves(newcomer), "machine {newcomer} refuses clients after `forget`");
@@ -118,6 +124,35 @@ impl Fleet {
         self.delete(0);
         self.write_large_value(0);
         self.add_machine();
+        self.recover()
+    }
+
+    /// Starts a newcomer with a wrong clock. Beside one node it must never be ready, and beside two nodes the majority
+    /// corrects its clock. The older nodes stay ready in both cases.
+    pub(super) fn start_with_wrong_clock(&mut self) -> Verdict {
+        self.narrow_plan(&[1, 1, 2], WORKING_SEEDS, Ratio::ZERO);
+        self.found_cluster()?;
+        let elders = self.running();
+        let has_majority = elders.len() > 1;
+        for &index in &elders {
+            self.run_mut(index).must_stay_ready = true;
+        }
+        let newcomer = self.add_machine();
+        self.cluster.machines[newcomer].skew_ms =
+            *self.chance.pick(&[-7_200_000, -900, 900, 7_200_000]);
+        self.start(newcomer);
+        self.wait_between(15, 30)?;
+        let reason = self.snapshot(newcomer).unwrap().unready();
+        let gives_way =
+            matches!(reason, Some(Unready::ClockSkew(_))) && !self.run(newcomer).was_ready;
+        require!(
+            if has_majority { reason.is_none() } else { gives_way },
+            "machine {newcomer} has a wrong clock, and says {reason:?}"
+        );
+        self.cluster.machines[newcomer].skew_ms = 0;
+        self.world.call(self.run(newcomer).id, |_, process| process.skew_ms = 0);
+        // The story's check would take the last reports of the wrong clock for false blame.
+        self.world.run_until(3 * SECOND, |_| false);
         self.recover()
     }
 }
