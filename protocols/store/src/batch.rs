@@ -6,7 +6,8 @@
 //! Suppose that A fetches from B. A sends its version vector. B begins a [transfer](crate::state::transfers), and
 //! replies with batches that contain every item with a write that A lacks. Only the last batch contains the vector that
 //! A may adopt, called the *cover*. So even if B dies halfway, A's vector never includes a write unless A has that
-//! write or a later write to the same key.
+//! write or a later write to the same key. For the same reason, only the last batch lists the numbers of the writes that
+//! B has received [beyond gaps](crate::coverage).
 //!
 //! Each batch also contains B's [floor](crate::floor), as far as it concerns the cover. If A's vector is below that
 //! floor, A needs the list of B's [current writes](crate::current_writes) before it adopts the cover.
@@ -21,7 +22,9 @@ use crate::origin::{OriginId, OriginIndex, OriginState, Origins};
 use crate::state::transfers::{OwedWrites, Position, Transfer};
 use crate::store::Store;
 use crate::vector::VersionVector;
-use crate::wire::{self, BatchEnd, BatchRequest, LedgerPage, ORIGIN_LEN, Record, RecordEncoder};
+use crate::wire::{
+    self, BatchEnd, BatchRequest, LedgerPage, ORIGIN_LEN, Record, RecordEncoder, WritesBeyondGaps,
+};
 
 /// Size in bytes at which a batch is full, on a fast link.
 pub(crate) const BATCH_LEN_MAX: usize = 256 << 10;
@@ -113,7 +116,13 @@ impl Store {
                 cover.raise(known.id, frontier);
             }
         }
-        Transfer::new(id, owed, cover, self.origins.ledger.checksum())
+        let beyond_gaps = self.list_beyond_gaps().into_iter().filter_map(|mut writes| {
+            let origin = self.origins.get(writes.writer).id;
+            let have = want.have.get(origin);
+            writes.ranges.retain(|&(_, last)| last > have);
+            (!writes.ranges.is_empty()).then_some((origin, writes.ranges))
+        });
+        Transfer::new(id, owed, cover, beyond_gaps.collect(), self.origins.ledger.checksum())
     }
 
     /// Encodes the batch at a transfer's position. Also returns whether that batch is the last one.
@@ -139,11 +148,13 @@ impl Store {
             }
         }
         let cover = next.is_none().then(|| self.name_cover(transfer, want));
+        let beyond_gaps = if next.is_none() { self.name_beyond_gaps(transfer) } else { Vec::new() };
         let end = BatchEnd {
             ledger: transfer.ledger,
             sent: &next.map(|next| transfer.bookmark(next)).unwrap_or_default(),
             floor: &self.floor_within(&transfer.cover),
             cover: cover.as_deref(),
+            beyond_gaps: &beyond_gaps,
         };
         (wire::encode_batch(want.exchange, records, &self.origins, &end), next.is_none())
     }
@@ -182,6 +193,21 @@ impl Store {
             cover.push((Origins::OWN, 0));
         }
         cover
+    }
+
+    /// Returns a transfer's writes beyond gaps in the form of a batch.
+    fn name_beyond_gaps(&self, transfer: &Transfer) -> Vec<WritesBeyondGaps> {
+        let named = transfer.beyond_gaps.iter().filter_map(|(origin, ranges)| {
+            // The floor is the present one, because a tombstone may have gone before the transfer has reached it.
+            let floor =
+                self.collector.floor.writes.get(*origin).max(self.origins.ledger.get(*origin));
+            Some(WritesBeyondGaps {
+                writer: self.origins.find(*origin)?,
+                ranges: ranges.clone(),
+                floor,
+            })
+        });
+        named.collect()
     }
 
     /// Returns the part of the floor that concerns the writes of a cover.

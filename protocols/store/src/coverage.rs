@@ -1,13 +1,18 @@
 //! The *coverage* of a fetch: the writes that a store may count as received once the fetch has ended.
 //!
-//! A coverage has three parts, which a store must adopt together. With the cover but without the ledger, its vector could
+//! A store must adopt all parts of a coverage together. With the cover but without the ledger, its vector could
 //! include a delete but not the deleted write of a retired writer. The store would then accept that write from a member
 //! that has missed the delete. Without the floor, the store would claim to have tombstones that it has never received.
+//!
+//! No version vector shows the writes beyond a gap, so a coverage lists their numbers too. Suppose that A has received
+//! write 5 of C but not write 4, and has deleted the key of write 5. B fetches from A, and later replaces A. When C
+//! returns after the tombstone has gone, only the number 5 tells B that this write was deleted.
 
 use crate::floor::Floor;
 use crate::origin::{OriginId, OriginIndex};
 use crate::store::Store;
 use crate::vector::VersionVector;
+use crate::wire::{GAP_RANGES_MAX, WritesBeyondGaps};
 
 /// The entries of another member's [ledger](crate::ledger) that our ledger may lack.
 #[derive(Clone, Debug)]
@@ -21,6 +26,8 @@ pub(crate) struct FetchedLedger {
 pub(crate) struct Coverage {
     /// For each origin, the number up to which all writes have arrived.
     pub(crate) cover: Vec<(OriginIndex, u64)>,
+    /// The further writes that have arrived, or have been superseded by a write that has arrived.
+    pub(crate) beyond_gaps: Vec<WritesBeyondGaps>,
     /// The other store's ledger, if that was unknown here.
     pub(crate) ledger: Option<FetchedLedger>,
     /// The tombstones that the other store had dropped before we could receive them.
@@ -28,6 +35,51 @@ pub(crate) struct Coverage {
 }
 
 impl Store {
+    /// Lists the writes that have arrived beyond gaps, in at most [`GAP_RANGES_MAX`] ranges.
+    pub(crate) fn list_beyond_gaps(&self) -> Vec<WritesBeyondGaps> {
+        let mut gapped: Vec<_> = self.origins.iter_gapped().collect();
+        // A busy writer can have many gaps that will close soon. They must not crowd out the lasting gaps of others.
+        gapped.sort_by_key(|(_, known)| known.received.ranges_beyond_gaps().len());
+        let mut room = GAP_RANGES_MAX;
+        let listed = gapped.into_iter().map_while(|(writer, known)| {
+            let ranges: Vec<_> =
+                known.received.ranges_beyond_gaps().iter().copied().take(room).collect();
+            room -= ranges.len();
+            let floor = self.collector.floor.writes.get(known.id);
+            (!ranges.is_empty()).then_some(WritesBeyondGaps { writer, ranges, floor })
+        });
+        listed.collect()
+    }
+
+    /// Adds another store's writes beyond gaps to a coverage, as far as they are new here. `floor` is that store's floor.
+    ///
+    /// Returns `true` if that store may have dropped the tombstone of such a write. The caller then needs the list of
+    /// that store's [current writes](crate::current_writes), because this store will never ask for the write again.
+    pub(crate) fn cover_beyond_gaps(
+        &self,
+        coverage: &mut Coverage,
+        beyond_gaps: Vec<WritesBeyondGaps>,
+        floor: &Floor,
+    ) -> bool {
+        let mut missed = Floor { writes: VersionVector::default(), ..*floor };
+        for writes in beyond_gaps {
+            let known = self.origins.get(writes.writer);
+            let first_new = writes.ranges.iter().find_map(|&(first, last)| {
+                Some(known.received.first_missing_from(first)).filter(|&number| number <= last)
+            });
+            let Some(first_new) = first_new else { continue };
+            if first_new <= writes.floor {
+                missed.writes.raise(known.id, writes.floor);
+            }
+            coverage.beyond_gaps.push(writes);
+        }
+        let has_missed = !missed.writes.is_empty();
+        if has_missed {
+            coverage.floor.join(&missed);
+        }
+        has_missed
+    }
+
     /// Adopts all parts of a coverage. Returns `false` and changes nothing if the ledger has no room.
     #[must_use]
     pub(crate) fn adopt(&mut self, coverage: &Coverage) -> bool {
@@ -40,6 +92,11 @@ impl Store {
         }
         for &(writer, number) in &coverage.cover {
             self.learn(writer, |received| received.raise(number));
+        }
+        for WritesBeyondGaps { writer, ranges, .. } in &coverage.beyond_gaps {
+            self.learn(*writer, |received| {
+                ranges.iter().for_each(|&(first, last)| received.add(first, last));
+            });
         }
         // Ignore origins that we do not know, since a peer could send any number of ids. An honest peer's floor only
         // refers to origins that its batches have introduced.
@@ -66,6 +123,7 @@ mod tests {
         let vector = |generation, number| [(origin(generation).id(), number)].into_iter().collect();
         let coverage = |retired| Coverage {
             cover: vec![(writer, 9)],
+            beyond_gaps: Vec::new(),
             ledger: Some(FetchedLedger { checksum: 7, entries: vector(3, retired) }),
             floor: Floor { writes: vector(2, 5), ..Floor::default() },
         };

@@ -99,6 +99,8 @@ pub(crate) struct Origins {
     all: Vec<Option<Box<OriginState>>>,
     free: Vec<OriginIndex>,
     active: BTreeSet<OriginIndex>,
+    /// The origins from which a write has arrived beyond a gap. They may be inactive, but their states are never freed.
+    gapped: BTreeSet<OriginIndex>,
     pub(crate) ledger: Ledger,
     by_id: BTreeMap<OriginId, OriginIndex>,
 }
@@ -114,6 +116,7 @@ impl Origins {
             all: Vec::new(),
             free: Vec::new(),
             active: BTreeSet::new(),
+            gapped: BTreeSet::new(),
             ledger: Ledger::default(),
             by_id: BTreeMap::new(),
         };
@@ -166,6 +169,15 @@ impl Origins {
     pub(crate) fn activate(&mut self, writer: OriginIndex) {
         if !core::mem::replace(&mut self.get_mut(writer).is_active, true) {
             self.active.insert(writer);
+        }
+    }
+
+    /// Records whether an origin has a gap. Call this whenever its first gap has opened or its last gap has closed.
+    pub(crate) fn set_gapped(&mut self, writer: OriginIndex, has_gap: bool) {
+        if has_gap {
+            self.gapped.insert(writer);
+        } else {
+            self.gapped.remove(&writer);
         }
     }
 
@@ -222,6 +234,11 @@ impl Origins {
     /// Returns the active origins.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (OriginIndex, &OriginState)> {
         self.active.iter().map(|&writer| (writer, self.get(writer)))
+    }
+
+    /// Returns the origins from which a write has arrived beyond a gap, whether or not they are active.
+    pub(crate) fn iter_gapped(&self) -> impl Iterator<Item = (OriginIndex, &OriginState)> {
+        self.gapped.iter().map(|&writer| (writer, self.get(writer)))
     }
 
     /// Returns the active origins, and the retired origins to which an item refers.

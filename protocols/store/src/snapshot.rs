@@ -12,7 +12,8 @@
 //! snapshot:  "RMSS" | version | label | vector and floor | record... | checksum
 //! ```
 //!
-//! Since version 2, the first record may be the ledger of retired writers. Since version 3, records have an age.
+//! Since version 2, the first record may be the ledger of retired writers. Since version 3, records have an age. Since
+//! version 4, the vector lists the writes beyond gaps.
 //!
 //! The label, the vector and each record are prefixed with their length as a varint. The vector and the records have
 //! the [disk encoding](crate::saved). The checksum is the big-endian SipHash-1-3 of all earlier bytes, with an all-zero
@@ -30,7 +31,7 @@ use crate::store::{Limits, Store};
 use crate::wire::{RecordEncoder, WireError};
 
 const MAGIC: &[u8] = b"RMSS";
-const VERSION: u8 = 3;
+const VERSION: u8 = 4;
 
 /// Reason why bytes cannot be restored.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

@@ -28,6 +28,7 @@ use crate::store::{Now, Store, VALUE_LEN_MAX};
 use crate::vector::VersionVector;
 use crate::wire::{
     self, Batch, BatchRequest, CurrentWrites, HandoffRole, LedgerPage, Record, WireError,
+    WritesBeyondGaps,
 };
 
 /// Pause before the next fetch after the store was full.
@@ -97,10 +98,11 @@ enum Stage {
     Ending(RoundEnd),
 }
 
-/// The cover and the member's floor in the last batch of a round.
+/// The cover, the member's writes beyond gaps, and the member's floor in the last batch of a round.
 #[derive(Debug)]
 struct RoundEnd {
     cover: Vec<(OriginIndex, u64)>,
+    beyond_gaps: Vec<WritesBeyondGaps>,
     floor: Floor,
 }
 
@@ -377,7 +379,8 @@ impl Replica {
             fetch.floor_when_empty = Some(batch.floor.writes.clone());
         }
         fetch.want.sent = batch.sent;
-        let end = batch.cover.map(|cover| RoundEnd { cover, floor: batch.floor });
+        let (beyond_gaps, floor) = (batch.beyond_gaps, batch.floor);
+        let end = batch.cover.map(|cover| RoundEnd { cover, beyond_gaps, floor });
         fetch.stage = Stage::Merging { records: batch.records, end };
         self.fetch = Some(fetch);
         self.continue_fetch(now, via);
@@ -467,6 +470,7 @@ impl Replica {
         let has_missed = missed.is_some();
         let mut coverage = Coverage {
             cover: end.cover,
+            beyond_gaps: Vec::new(),
             ledger: fetch.ledger.clone(),
             floor: missed.unwrap_or_default(),
         };
@@ -481,9 +485,14 @@ impl Replica {
                 first.cover.extend(coverage.cover);
                 first.ledger = coverage.ledger;
             }
+            // The second round's writes beyond gaps are left out, because the list may not account for them either.
             coverage = first;
-        } else if has_missed
-            && !fetch.floor_when_empty.as_ref().is_some_and(|then| then.covers(&end.floor.writes))
+        } else if self.store.cover_beyond_gaps(&mut coverage, end.beyond_gaps, &end.floor)
+            || has_missed
+                && !fetch
+                    .floor_when_empty
+                    .as_ref()
+                    .is_some_and(|then| then.covers(&end.floor.writes))
         {
             return Some(self.begin_second_round(fetch, coverage));
         }
@@ -513,8 +522,8 @@ impl Replica {
             self.refusals.add(fetch.refused_count, &offered.collect());
             return self.pause_fetching(now, &fetch.from, full_at, fetch.refused_len);
         }
-        // A fetch without a cover has brought only writes beyond gaps, which no vector shows.
-        if !coverage.cover.is_empty() {
+        // Adopting a coverage costs a commit, so a fetch that has brought no new number skips that step.
+        if !coverage.cover.is_empty() || !coverage.beyond_gaps.is_empty() {
             if !self.store.adopt(coverage) {
                 // Deleting keys makes no room in the ledger, so no size of the store ends this pause early.
                 return self.pause_fetching(now, &fetch.from, 0, 0);

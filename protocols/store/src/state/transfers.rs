@@ -41,6 +41,8 @@ pub(crate) struct Transfer {
     pub(crate) displaced: RowSet,
     /// The entries of our version vector at the start that the member lacked.
     pub(crate) cover: VersionVector,
+    /// For each origin, the ranges of writes that had arrived beyond gaps at the start.
+    pub(crate) beyond_gaps: Vec<(OriginId, Vec<(u64, u64)>)>,
     /// Checksum of our ledger at the start. A later ledger may stand for writes that this transfer does not send.
     pub(crate) ledger: u64,
     /// Time on the steady clock after which the member is no longer expected to ask for a batch.
@@ -52,6 +54,7 @@ impl Transfer {
         id: u64,
         mut owed: Vec<OwedWrites>,
         cover: VersionVector,
+        beyond_gaps: Vec<(OriginId, Vec<(u64, u64)>)>,
         ledger: u64,
     ) -> Self {
         // Quiet writers come first, so that their few writes never wait behind the backlog of a busy writer.
@@ -64,6 +67,7 @@ impl Transfer {
             position: Position::default(),
             displaced: RowSet::default(),
             cover,
+            beyond_gaps,
             ledger,
             expires_at: 0,
         }

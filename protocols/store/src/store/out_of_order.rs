@@ -51,13 +51,17 @@ impl Store {
     pub(crate) fn learn(&mut self, writer: OriginIndex, learn: impl FnOnce(&mut ReceivedWrites)) {
         self.origins.activate(writer);
         let OriginState { received, out_of_order, recency, .. } = self.origins.get_mut(writer);
-        let before = received.frontier();
+        let (before, had_gap) = (received.frontier(), received.has_gap());
         learn(received);
-        let after = received.frontier();
+        let (after, has_gap) = (received.frontier(), received.has_gap());
         if after > before {
             recency.on_advance(self.now.steady_ms, before, after);
         }
-        if after == before || out_of_order.is_empty() {
+        let is_checksum_unchanged = after == before || out_of_order.is_empty();
+        if has_gap != had_gap {
+            self.origins.set_gapped(writer, has_gap);
+        }
+        if is_checksum_unchanged {
             return;
         }
         let known = self.origins.get(writer);
