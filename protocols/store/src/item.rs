@@ -561,6 +561,13 @@ impl Item {
         stamps.max_by(|a, b| origins.compare(*a, *b))
     }
 
+    /// Returns the timestamps of all writes that are part of the item.
+    pub(crate) fn times(&self) -> impl Iterator<Item = Hlc> {
+        let set = self.set.iter().flat_map(|set| [set.stamp.at, set.end.stamp.at]);
+        let slots = self.slots.iter().flat_map(|slot| [slot.since.at, slot.end.stamp.at]);
+        set.chain(self.del.map(|del| del.stamp.at)).chain(slots)
+    }
+
     /// Returns the dots of all writes that are part of the item. A replica that lacks any of these writes needs the
     /// item.
     pub(crate) fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
