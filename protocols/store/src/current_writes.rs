@@ -36,9 +36,12 @@ impl Store {
             let Some(key) = key.map(Bytes::copy_from_slice) else { continue };
             self.settle(&key);
             let mut item = self.table.item(row).unwrap_or_default();
-            // That node may also have dropped a key at an expiry that a client has extended elsewhere.
-            let is_extended =
-                |end: Expiry| end.number > received.get(self.origins.get(end.stamp.writer).id);
+            // That node may also have dropped a key at an expiry that a client has extended elsewhere. It then accepts
+            // the key again, by the same rule.
+            let is_extended = |end: Expiry| {
+                end.number > received.get(self.origins.get(end.writer).id)
+                    && end.may_have_come_too_late(floor.expired_until_ms)
+            };
             let dropped =
                 item.remove(dot, |end| expired_early.contains(&end.expires) || is_extended(end));
             if dropped.is_empty() {

@@ -53,7 +53,7 @@ impl Store {
     }
 
     fn end(&self, end: Expiry) -> String {
-        let by = if end.number == 0 { String::new() } else { self.write(end.stamp, end.number) };
+        let by = if end.number == 0 { String::new() } else { self.write(end.stamp(), end.number) };
         match end.expires {
             0 if end.number == 0 => String::new(),
             0 => format!("; to stay, as said{by}"),

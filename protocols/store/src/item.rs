@@ -86,9 +86,15 @@ pub(crate) struct CounterSlot {
 pub(crate) struct Expiry {
     /// Milliseconds since the Unix epoch. 0: never.
     pub(crate) expires: u64,
-    pub(crate) stamp: Stamp,
+    /// The halves of the write's [stamp](Self::stamp). They are separate, so that `replaced_s` fits into the padding.
+    pub(crate) at: Hlc,
+    pub(crate) writer: OriginIndex,
     /// Number of the write that set the expiry. 0 if the part has had the expiry from its beginning.
     pub(crate) number: u64,
+    /// The earliest of the expiries that the part had before this write, in seconds since the Unix epoch.
+    ///
+    /// `u32::MAX` stands for never. 0 means unknown, as for a write of release 0.2.0, or that no write has changed the expiry.
+    pub(crate) replaced_s: u32,
 }
 
 /// Visible value of a key.
@@ -114,12 +120,40 @@ impl VisibleValue {
 impl LastSet {
     /// Creates what remains of a deleted value: its stamp and its sequence number.
     const fn deleted((stamp, number): (Stamp, u64)) -> Self {
-        let end = Expiry { expires: 0, stamp, number: 0 };
+        let end = Expiry::new(0, stamp, 0);
         Self { stamp, number, end, is_ephemeral: false, bytes: None }
     }
 }
 
 impl Expiry {
+    /// Creates an expiry that does not know which expiries it has replaced.
+    pub(crate) const fn new(expires: u64, stamp: Stamp, number: u64) -> Self {
+        Self { expires, at: stamp.at, writer: stamp.writer, number, replaced_s: 0 }
+    }
+
+    pub(crate) const fn stamp(&self) -> Stamp {
+        Stamp { at: self.at, writer: self.writer }
+    }
+
+    /// Changes the expiry by a write that leaves the rest of the part alone.
+    fn replace(&mut self, expires: u64, stamp: Stamp, number: u64) {
+        let present_s = match self.expires {
+            0 => u32::MAX,
+            ms => u32::try_from(ms / 1_000).unwrap_or(u32::MAX),
+        };
+        // An absent node may know any of the earlier expiries, so the earliest one counts.
+        let replaced_s = if self.number == 0 { present_s } else { present_s.min(self.replaced_s) };
+        *self = Self { replaced_s, ..Self::new(expires, stamp, number) };
+    }
+
+    /// Returns whether a store that lacks this write may have dropped the part at an earlier expiry.
+    ///
+    /// `expired_until_ms` comes from that store's [floor](crate::floor). If the result is `false` and the store no longer
+    /// holds the part, then the part was deleted, and a new expiry must not bring it back.
+    pub(crate) fn may_have_come_too_late(&self, expired_until_ms: u64) -> bool {
+        u64::from(self.replaced_s) * 1_000 <= expired_until_ms
+    }
+
     pub(crate) const fn is_past(&self, clock_ms: u64) -> bool {
         self.expires != 0 && self.expires <= clock_ms
     }
@@ -132,7 +166,7 @@ impl Expiry {
     fn join(&mut self, other: Self, origins: &Origins) {
         // Only a damaged copy has another expiry under the same stamp. The later expiry wins then, and 0 is the latest.
         let by_expiry = other.expires.wrapping_sub(1).cmp(&self.expires.wrapping_sub(1));
-        if origins.compare(other.stamp, self.stamp).then(by_expiry).is_gt() {
+        if origins.compare(other.stamp(), self.stamp()).then(by_expiry).is_gt() {
             *self = other;
         }
     }
@@ -150,7 +184,7 @@ impl CounterSlot {
             deleted_number: number - 1,
             deleted_sum: 0,
             deleted_by: Dot { writer: stamp.writer, number: 0 },
-            end: Expiry { expires, stamp, number: 0 },
+            end: Expiry::new(expires, stamp, 0),
         }
     }
 
@@ -172,7 +206,7 @@ impl CounterSlot {
     /// Returns the dots of the last increment, of the delete and of the expiry. An absent write has the number 0.
     pub(crate) fn dots(&self) -> impl Iterator<Item = Dot> {
         let of = |stamp: Stamp, number| Dot { writer: stamp.writer, number };
-        [of(self.since, self.number), self.deleted_by, of(self.end.stamp, self.end.number)]
+        [of(self.since, self.number), self.deleted_by, of(self.end.stamp(), self.end.number)]
             .into_iter()
     }
 
@@ -227,7 +261,7 @@ impl Item {
         expires: u64,
         is_ephemeral: bool,
     ) -> Self {
-        let end = Expiry { expires, stamp, number: 0 };
+        let end = Expiry::new(expires, stamp, 0);
         let set = LastSet { stamp, number, end, is_ephemeral, bytes: Some(bytes) };
         Self { set: Some(set), ..Self::default() }
     }
@@ -277,7 +311,7 @@ impl Item {
                 self.del = None;
             } else {
                 (set.bytes, set.is_ephemeral) = (None, false);
-                set.end = Expiry { expires: 0, stamp: set.stamp, number: 0 };
+                set.end = Expiry::new(0, set.stamp, 0);
             }
         }
         let stamp = set.stamp;
@@ -384,7 +418,7 @@ impl Item {
         let ends = slots.map(|slot| &mut slot.end);
         let set = self.set.as_mut().filter(|_| has_base);
         for end in ends.chain(set.map(|set| &mut set.end)) {
-            *end = Expiry { expires, stamp, number };
+            end.replace(expires, stamp, number);
         }
     }
 
@@ -394,7 +428,7 @@ impl Item {
         let set = self.base(clock_ms).map(|set| (set.stamp, set.end));
         let slots = self.live_slots(clock_ms).map(|slot| (slot.since, slot.end));
         let mut parts = set.into_iter().chain(slots);
-        parts.any(|(since, end)| since.at < at && end.stamp.at < at && end.expires != expires)
+        parts.any(|(since, end)| since.at < at && end.at < at && end.expires != expires)
     }
 
     /// The value that was set, unless deleted, stripped or expired.
@@ -416,19 +450,17 @@ impl Item {
         let slot = self.slots.get(self.slot(writer).ok()?).filter(|slot| slot.is_live(0))?;
         let set = self.set.iter().map(|set| set.end);
         // The expiry of a deleted counter must not end the counter that has begun after it.
-        let slots = self
-            .slots
-            .iter()
-            .filter(|other| other.is_live(0) || other.end.stamp.at > slot.since.at);
+        let slots =
+            self.slots.iter().filter(|other| other.is_live(0) || other.end.at > slot.since.at);
         let ends = set.chain(slots.map(|slot| slot.end)).filter(Expiry::was_written);
-        let last = ends.max_by_key(|end| end.stamp.at)?;
+        let last = ends.max_by_key(|end| end.at)?;
         (!slot.end.was_written() && slot.since.at.ms() < last.expires).then_some(last.expires)
     }
 
     /// Sets the expiry of one writer's slot.
     pub(crate) fn set_slot_expiry(&mut self, stamp: Stamp, number: u64, expires: u64) {
         if let Ok(index) = self.slot(stamp.writer) {
-            self.slots[index].end = Expiry { expires, stamp, number };
+            self.slots[index].end.replace(expires, stamp, number);
         }
     }
 
@@ -443,6 +475,12 @@ impl Item {
     pub(crate) fn visible_since(&self, clock_ms: u64) -> Option<Hlc> {
         let base = self.base(clock_ms).map(|set| set.stamp.at);
         base.into_iter().chain(self.live_slots(clock_ms).map(|slot| slot.since.at)).min()
+    }
+
+    /// Returns whether any expiry of the item knows the expiries that it has replaced.
+    pub(crate) fn has_replaced_expiry(&self) -> bool {
+        let set = self.set.iter().map(|set| &set.end);
+        set.chain(self.slots.iter().map(|slot| &slot.end)).any(|end| end.replaced_s > 0)
     }
 
     /// Returns the expiry times of the parts. At these times the visible value may change without a write.
@@ -465,7 +503,7 @@ impl Item {
     /// clock is then probably wrong.
     pub(crate) fn longest_ttl_ms(&self, clock_ms: u64) -> Option<u64> {
         self.pending_expiries().try_fold(0, |longest, end| {
-            Some(end.expires.checked_sub(end.stamp.at.ms().min(clock_ms))?.max(longest))
+            Some(end.expires.checked_sub(end.at.ms().min(clock_ms))?.max(longest))
         })
     }
 
@@ -478,6 +516,8 @@ impl Item {
     pub(crate) fn strip(&mut self, clock_ms: u64) -> bool {
         let has_expired = self.has_expired_bytes(clock_ms);
         if let Some(set) = self.set.as_mut().filter(|_| has_expired) {
+            // A stripped value has no place for its replaced expiry, neither in a row nor in a record.
+            set.end.replaced_s = 0;
             (set.bytes, set.is_ephemeral) = (None, false);
         }
         has_expired
@@ -563,8 +603,8 @@ impl Item {
 
     /// Returns the timestamps of all writes that are part of the item.
     pub(crate) fn times(&self) -> impl Iterator<Item = Hlc> {
-        let set = self.set.iter().flat_map(|set| [set.stamp.at, set.end.stamp.at]);
-        let slots = self.slots.iter().flat_map(|slot| [slot.since.at, slot.end.stamp.at]);
+        let set = self.set.iter().flat_map(|set| [set.stamp.at, set.end.at]);
+        let slots = self.slots.iter().flat_map(|slot| [slot.since.at, slot.end.at]);
         set.chain(self.del.map(|del| del.stamp.at)).chain(slots)
     }
 
@@ -572,7 +612,7 @@ impl Item {
     /// item.
     pub(crate) fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
         let of = |stamp: Stamp, number| Dot { writer: stamp.writer, number };
-        let of_end = move |end: Expiry| of(end.stamp, end.number);
+        let of_end = move |end: Expiry| of(end.stamp(), end.number);
         let added = self.slots.iter().flat_map(CounterSlot::dots);
         let set = self.set.iter().flat_map(move |set| [of(set.stamp, set.number), of_end(set.end)]);
         let del = self.del.map(|del| of(del.stamp, del.number));
@@ -581,11 +621,11 @@ impl Item {
 
     /// Returns every writer that the item mentions, once for each mention.
     pub(crate) fn writers(&self) -> impl Iterator<Item = OriginIndex> + '_ {
-        let set = self.set.iter().flat_map(|set| [set.stamp.writer, set.end.stamp.writer]);
+        let set = self.set.iter().flat_map(|set| [set.stamp.writer, set.end.writer]);
         let slots = self
             .slots
             .iter()
-            .flat_map(|slot| [slot.since.writer, slot.deleted_by.writer, slot.end.stamp.writer]);
+            .flat_map(|slot| [slot.since.writer, slot.deleted_by.writer, slot.end.writer]);
         set.chain(self.del.map(|del| del.stamp.writer)).chain(slots)
     }
 
@@ -593,24 +633,26 @@ impl Item {
     ///
     /// A node that was away for long may write to a key that the others have deleted and collected. Its item then still
     /// contains the old parts. We recognize such a part because we have received its write (`is_known`), but our own
-    /// item (`held`) no longer contains the part.
+    /// item (`held`) no longer contains the part. `expired_until_ms` comes from our [floor](crate::floor).
     pub(crate) fn drop_collected_parts(
         &mut self,
         held: Option<&Self>,
+        expired_until_ms: u64,
         is_known: impl Fn(Dot) -> bool,
     ) {
-        // Keep a part whose expiry comes from an unknown write, since that write may have extended the part's life.
-        let are_known = |stamp: Stamp, number, end: Expiry| {
-            let dot = |stamp: Stamp, number| Dot { writer: stamp.writer, number };
-            number > 0 && is_known(dot(stamp, number)) && is_known(dot(end.stamp, end.number))
+        let was_collected = |stamp: Stamp, number, end: Expiry| {
+            // An unknown change of the expiry keeps a part that we may have dropped at its old expiry, but no deleted part.
+            let is_extended = !is_known(Dot { writer: end.writer, number: end.number })
+                && end.may_have_come_too_late(expired_until_ms);
+            number > 0 && is_known(Dot { writer: stamp.writer, number }) && !is_extended
         };
         let has_set = held.is_some_and(|held| held.set.is_some());
-        self.set.take_if(|set| !has_set && are_known(set.stamp, set.number, set.end));
+        self.set.take_if(|set| !has_set && was_collected(set.stamp, set.number, set.end));
         self.slots.retain(|slot| {
             let is_held = held.is_some_and(|held| held.slot(slot.since.writer).is_ok());
             // Keep a slot that carries a new delete. Other nodes may still hold the slot, and need that delete.
             let is_deleted_anew = !is_known(slot.deleted_by);
-            is_held || is_deleted_anew || !are_known(slot.since, slot.number, slot.end)
+            is_held || is_deleted_anew || !was_collected(slot.since, slot.number, slot.end)
         });
     }
 

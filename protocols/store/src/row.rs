@@ -92,7 +92,7 @@ impl TombstoneData {
             }
             TombstoneKind::Stripped => {
                 let end = self.other_write.unwrap_or((stamp, 0));
-                let end = Expiry { expires: self.expires, stamp: end.0, number: end.1 };
+                let end = Expiry::new(self.expires, end.0, end.1);
                 let set = LastSet { stamp, number, end, is_ephemeral: false, bytes: None };
                 Item { set: Some(set), ..Item::default() }
             }
@@ -232,7 +232,7 @@ fn split_tombstone(
         }
         (Some(LastSet { stamp, number, end, bytes: None, .. }), None, []) => {
             data.expires = end.expires;
-            data.other_write = (end.number > 0).then_some((end.stamp, end.number));
+            data.other_write = (end.number > 0).then_some((end.stamp(), end.number));
             (TombstoneKind::Stripped, *stamp, *number)
         }
         _ => return None,

@@ -13,7 +13,7 @@
 //! ```
 //!
 //! Since version 2, the first record may be the ledger of retired writers. Since version 3, records have an age. Since
-//! version 4, the vector lists the writes beyond gaps.
+//! version 4, the vector lists the writes beyond gaps, and a changed expiry comes with the expiry that it has replaced.
 //!
 //! The label, the vector and each record are prefixed with their length as a varint. The vector and the records have
 //! the [disk encoding](crate::saved). The checksum is the big-endian SipHash-1-3 of all earlier bytes, with an all-zero

@@ -72,7 +72,7 @@ impl Store {
         item.strip(horizon_ms);
         let is_old = |slot: &CounterSlot| {
             slot.end.is_past(horizon_ms)
-                && slot.end.stamp.at.ms() <= horizon_ms
+                && slot.end.at.ms() <= horizon_ms
                 && !slot.dots().any(|dot| self.is_beyond_gap(dot))
         };
         if !item.slots.iter().any(is_old) || item.visible_since(self.now.wall_ms).is_none() {
