@@ -64,7 +64,7 @@ impl Hlc {
         (self.0 & COUNTER_MASK) as u16
     }
 
-    fn successor(self) -> Self {
+    pub(crate) fn successor(self) -> Self {
         let bits = self.0.checked_add(1);
         Self(bits.expect("clocks stop at WALL_MS_MAX plus a skew: 2^62 ticks are left after that"))
     }

@@ -431,6 +431,13 @@ impl Item {
         parts.any(|(since, end)| since.at < at && end.at < at && end.expires != expires)
     }
 
+    /// Returns the expiries that the visible parts have had from their beginning. Parts that never expire are left out.
+    pub(crate) fn inherited_expiries(&self, clock_ms: u64) -> impl Iterator<Item = u64> {
+        let inherited =
+            self.pending_expiries().filter(move |end| end.number == 0 && !end.is_past(clock_ms));
+        inherited.map(|end| end.expires)
+    }
+
     /// The value that was set, unless deleted, stripped or expired.
     fn base(&self, clock_ms: u64) -> Option<&LastSet> {
         self.set

@@ -2,13 +2,19 @@
 //!
 //! For example, a client sets a key on A, and then sets the key's expiry on B before the value has reached B. When the
 //! value arrives, B sees that the value is older than the expiry command, and applies the expiry to the value.
+//!
+//! A newer part can miss the command too. Suppose that a hash expires at noon. B extends the hash by an hour while A adds
+//! a field, which inherits the expiry at noon. B recognises the field by that replaced expiry, and extends the field too.
+//! The repair is an ordinary write of B, so the other nodes need no rule of their own.
 
 use bytes::Bytes;
 
 use super::{Now, Store, check};
 use crate::element::Element;
+use crate::hlc::Hlc;
 use crate::item::Item;
-use crate::state::requested_expiry::{RequestedExpiries, RequestedExpiry};
+use crate::origin::Stamp;
+use crate::state::requested_expiry::RequestedExpiry;
 
 /// Minimum number of expiries that are remembered. The maximum is twice as many.
 const KEPT_MIN: usize = 4_096;
@@ -26,29 +32,51 @@ impl Store {
         if check(key, &[]).is_err() {
             return;
         }
+        let present = self.expires(key).unwrap_or_else(|| self.collections(key).next()?.end());
         let expiries = &mut self.requested_expiries;
+        let mut replaced = expiries.get(key).map(|said| said.replaced).unwrap_or_default();
+        // A part without an expiry is never recognised. It may belong to a key that was deleted and created again, and
+        // the old key's expiry would then delete it.
+        if let Some(present) = present.filter(|&present| present != expires) {
+            replaced.rotate_right(1);
+            replaced[0] = present;
+        }
         if expiries.new.len() >= KEPT_MIN {
             expiries.old = core::mem::take(&mut expiries.new);
         }
         let at = self.clock.tick(self.now.wall_ms);
-        expiries
-            .new
-            .insert(Bytes::copy_from_slice(key), RequestedExpiry { at, expires, is_default });
+        let requested = RequestedExpiry { at, expires, is_default, replaced };
+        expiries.new.insert(Bytes::copy_from_slice(key), requested);
     }
 
-    /// Sets the expiry again on an item that was written before the command and has arrived after it.
-    pub(super) fn repeat_expiry(&mut self, key: &[u8], item: &mut Item) {
-        let RequestedExpiries { new, old } = &self.requested_expiries;
+    /// Sets the expiry again on an item that has arrived after the command, but was written without knowing of it.
+    pub(super) fn repeat_expiry(&mut self, item_key: &[u8], item: &mut Item) {
         // An expiry of a hash applies to all fields.
-        let key = Element::owner(key);
-        let Some(&said) = new.get(key).or_else(|| old.get(key)) else { return };
-        let RequestedExpiry { at, expires, is_default } = said;
+        let key = Element::owner(item_key);
+        let Some(&said) = self.requested_expiries.get(key) else { return };
+        let RequestedExpiry { at, expires, is_default, replaced } = said;
         let clock_ms = self.now.wall_ms;
-        if item.has_missed_expiry(clock_ms, at, expires)
-            && !(is_default && item.expires(clock_ms) != 0)
-        {
+        let is_older = item.has_missed_expiry(clock_ms, at, expires)
+            && !(is_default && item.expires(clock_ms) != 0);
+        let is_replaced = |inherited| inherited != expires && replaced.contains(&inherited);
+        let is_concurrent = item.inherited_expiries(clock_ms).any(is_replaced)
+            && self.still_has_expiry(item_key, item, expires);
+        if is_older || is_concurrent {
+            // The write counts from the time of the command, or from just after the item if that is later. With the present
+            // time, it would overrule a later command of the item's writer that is still on its way.
+            let after_item = item.times().max().map(Hlc::successor).unwrap_or_default();
             let (stamp, number) = self.next();
-            item.end(clock_ms, stamp, number, expires);
+            item.end(clock_ms, Stamp { at: at.max(after_item), ..stamp }, number, expires);
+        }
+    }
+
+    /// Returns whether the key of an arriving item has this expiry, so that no later command has set an earlier one again.
+    fn still_has_expiry(&self, item_key: &[u8], item: &Item, expires: u64) -> bool {
+        match Element::of(item_key) {
+            Some(Element { kind, key, .. }) => self
+                .collections(key)
+                .any(|found| found.kind() == kind && found.end().unwrap_or(0) == expires),
+            None => item.expires(self.now.wall_ms) == expires,
         }
     }
 }
