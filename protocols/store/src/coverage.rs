@@ -116,6 +116,31 @@ mod tests {
     use crate::store::Limits;
 
     #[test]
+    fn the_gaps_of_retired_writers_are_saved_and_a_writer_with_many_gaps_comes_last() {
+        let origin = |generation| Origin { name: b"a"[..].into(), generation };
+        let mut store = Store::new(origin(1), Limits::default(), [1; 16]);
+        let [busy, retired, closed] =
+            [2, 3, 4].map(|it| store.origins.intern(&origin(it)).unwrap());
+        for number in (2..).step_by(2).take(GAP_RANGES_MAX) {
+            store.learn(busy, |received| received.add(number, number));
+        }
+        store.learn(retired, |received| received.add(5, 6));
+        store.learn(closed, |received| received.add(2, 2));
+        store.learn(closed, |received| received.add(1, 1));
+        assert!(store.retire(&[(origin(3).id(), 3)].into_iter().collect()));
+        store.sweep_origins();
+        assert!(!store.origins.get(retired).is_active);
+
+        let (known, ledger) = (store.known(), store.ledger_record());
+        assert!(known.len() < 19 * GAP_RANGES_MAX, "{} bytes", known.len());
+        let store =
+            Store::restore(&known, [ledger], origin(5), Limits::default(), [1; 16]).unwrap();
+        let listed = store.list_beyond_gaps();
+        assert_eq!((listed.len(), &listed[0].ranges[..]), (2, &[(5, 6)][..]));
+        assert_eq!(listed[1].ranges.len(), GAP_RANGES_MAX - 1);
+    }
+
+    #[test]
     fn a_ledger_that_does_not_fit_keeps_out_the_cover_and_the_floor() {
         let origin = |generation| Origin { name: b"a"[..].into(), generation };
         let mut store = Store::new(origin(1), Limits::default(), [1; 16]);

@@ -387,3 +387,113 @@ fn a_store_with_elements_comes_back_from_disk() {
     assert_eq!(again.element(&MEMBER), Some(Content::Nothing));
     assert_eq!(again.element(&SCORED), Some(Content::Score(0.5)));
 }
+
+/// Creates a hash, a set, a sorted set and a counter that expire after 20 s, and then cuts the two nodes apart.
+fn expiring_keys_behind_a_partition() -> (World, Option<u64>) {
+    let (mut world, expires) = (World::new(1, 2), Some(EPOCH_MS + 20_000));
+    for (element, update) in ADDITIONS {
+        write(&mut world, 0, &element, update);
+    }
+    world.add(0, "counter", 1).unwrap();
+    expire_all(&mut world, 0, expires);
+    world.run_until_equal(5_000).unwrap();
+    world.partition(&[0, 1]);
+    (world, expires)
+}
+
+const ADDITIONS: [(Element<'_>, ElementUpdate<'_>); 3] = [
+    (FIELD, ElementUpdate::Put(b"value")),
+    (MEMBER, ElementUpdate::Join),
+    (SCORED, ElementUpdate::Raise(1.0)),
+];
+
+fn expire_all(world: &mut World, node: usize, expires: Option<u64>) {
+    world.run(10);
+    let now = world.now(node);
+    let store = world.nodes[node].replica.store_mut();
+    for key in [FIELD.key, MEMBER.key, SCORED.key, b"counter"] {
+        store.expire(now, key, expires);
+        store.expire_elements(now, key, expires);
+    }
+}
+
+/// Lets node 1 add an element with the given expiry to each collection. Returns the broadcasts of those writes.
+fn add_new_elements(world: &mut World, expires: Option<u64>) -> Vec<Bytes> {
+    world.run(10);
+    let now = world.now(1);
+    let store = world.nodes[1].replica.store_mut();
+    let before = store.last_write();
+    for (element, update) in ADDITIONS {
+        store.change_element(now, &Element { name: b"new", ..element }, update, expires).unwrap();
+    }
+    store.news(before, usize::MAX)
+}
+
+/// Ends the partition after node 0 has received some broadcasts, and checks the expiry of the new elements.
+fn assert_new_elements_expire(world: &mut World, early: &[Bytes], expected: Option<u64>) {
+    world.run(10);
+    let now = world.now(0);
+    early.iter().for_each(|news| world.nodes[0].replica.receive(now, news).unwrap());
+    world.reunite();
+    world.run(5_000);
+    for (element, _) in ADDITIONS {
+        let key = Element { name: b"new", ..element }.item_key();
+        let found = [0, 1].map(|node| world.store(node).element_at(&key).map(|(_, end)| end));
+        assert_eq!(found, [Some(expected); 2], "{element:?}");
+    }
+}
+
+#[test]
+fn a_new_expiry_also_applies_to_elements_and_increments_that_have_inherited_the_old_one() {
+    for extended in [Some(EPOCH_MS + 90_000), None] {
+        let (mut world, inherited) = expiring_keys_behind_a_partition();
+        for expires in [Some(EPOCH_MS + 30_000), Some(EPOCH_MS + 40_000), extended] {
+            expire_all(&mut world, 0, expires);
+        }
+        add_new_elements(&mut world, inherited);
+        world.add(1, "counter", 1).unwrap();
+        assert_new_elements_expire(&mut world, &[], extended);
+        world.run(60_000);
+        assert_eq!(world.get(1, "counter").as_deref(), Some("2"));
+    }
+}
+
+#[test]
+fn a_repeated_expiry_loses_to_a_later_command_of_the_node_that_has_added_the_element() {
+    for is_added_first in [true, false] {
+        let (mut world, inherited) = expiring_keys_behind_a_partition();
+        let mut early =
+            if is_added_first { add_new_elements(&mut world, inherited) } else { vec![] };
+        expire_all(&mut world, 0, Some(EPOCH_MS + 30_000));
+        if !is_added_first {
+            early = add_new_elements(&mut world, inherited);
+        }
+        expire_all(&mut world, 1, Some(EPOCH_MS + 90_000));
+        assert_new_elements_expire(&mut world, &early, Some(EPOCH_MS + 90_000));
+    }
+}
+
+#[test]
+fn a_remembered_expiry_spares_the_elements_of_a_node_that_has_set_the_old_expiry_again() {
+    let (mut world, inherited) = expiring_keys_behind_a_partition();
+    expire_all(&mut world, 0, Some(EPOCH_MS + 90_000));
+    expire_all(&mut world, 1, inherited);
+    world.reunite();
+    world.run_until_equal(5_000).unwrap();
+    add_new_elements(&mut world, inherited);
+    assert_new_elements_expire(&mut world, &[], inherited);
+}
+
+#[test]
+fn a_remembered_expiry_spares_a_collection_that_was_created_again_without_one() {
+    let (mut world, _) = expiring_keys_behind_a_partition();
+    expire_all(&mut world, 0, None);
+    expire_all(&mut world, 0, Some(EPOCH_MS + 90_000));
+    for (element, _) in ADDITIONS {
+        let now = world.now(1);
+        world.nodes[1].replica.store_mut().remove_elements(now, element.key);
+    }
+    // The new elements overtake the deletes.
+    let early = add_new_elements(&mut world, None);
+    assert_new_elements_expire(&mut world, &early, None);
+}

@@ -207,6 +207,29 @@ fn a_promise_to_know_everything_leaves_a_node_able_to_write() {
 }
 
 #[test]
+fn impossible_ranges_beyond_gaps_are_refused_and_those_of_the_node_itself_are_ignored() {
+    let receive = |writer: usize, numbers: &[u64]| {
+        let id = Origin { name: name(writer).into(), generation: EPOCH_MS + 1 }.id().0;
+        let entry =
+            |(offset, &it)| [&id.wrapping_add(offset).to_be_bytes()[..], &number(it)].concat();
+        let sent: Vec<u8> = (1..).zip(numbers).flat_map(entry).collect();
+        let (named, count) = (origin(&name(writer), EPOCH_MS + 1), number(numbers.len() as u64));
+        let have = letter(2, &[&[0], &number(EPOCH_MS), &[0; 8], &[1], &[7; 8], &[1]]);
+        let batch = letter(4, &[&[1, 1], &named, &[0], &count, &sent, &[0, 1, 0]]);
+        let mut replica = victim();
+        replica.receive(now(1), &have).unwrap();
+        let result = replica.receive(now(2), &batch);
+        assert_eq!(replica.store().last_write(), 1);
+        assert_well(replica);
+        result
+    };
+    for numbers in [&[5][..], &[1 << 62, 1 << 62], &[2; 2 * 1_025]] {
+        assert_eq!(receive(2, numbers), Err(WireError::Impossible("range")));
+    }
+    assert_eq!((receive(2, &[2; 2 * 1_024]), receive(0, &[2, 1 << 61])), (Ok(()), Ok(())));
+}
+
+#[test]
 fn what_others_claim_to_have_forgotten_of_strangers_is_not_remembered() {
     let mut replica = victim();
     let strangers = (0..10_000_u64).flat_map(|id| [&id.to_be_bytes()[..], &[1]].concat());

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kv_store::saved::writer;
 use kv_store::{Changes, Limits, Origin, SetOptions, Store, snapshot};
 
-use crate::world::{World, name};
+use crate::world::{EPOCH_MS, World, name};
 
 /// What a disk holds after all changes so far.
 #[derive(Default)]
@@ -135,6 +135,43 @@ fn a_released_snapshot_is_restored_without_its_list_of_old_members() {
     assert!(has_list(&read_snapshot("0.1.7")));
     let world = check_ages("0.1.7");
     assert!(!has_list(&snapshot::encode(world.store(0), "flags")));
+}
+
+/// Builds the history behind the snapshot of format 4, which node 0 takes at its end.
+///
+/// Node 0 has deleted a write that it had received beyond a gap, and has extended a session that node 1 has deleted.
+fn history_of_format_4() -> World {
+    let mut world = World::new(6, 2);
+    world.set_tombstone_budget(0);
+    world.set_until(0, "session", "v", Some(EPOCH_MS + 3_600_000));
+    world.run_until_equal(5_000).unwrap();
+    world.partition(&[0, 1]);
+    let lost = world.delete(1, "session").unwrap().number;
+    world.set(1, "k", "old");
+    let now = world.now(0);
+    for news in world.nodes[1].replica.store_mut().news(lost, usize::MAX) {
+        world.nodes[0].replica.receive(now, &news).unwrap();
+    }
+    world.set(0, "k", "new");
+    world.delete(0, "k").unwrap();
+    world.nodes[0].replica.store_mut().expire(now, b"session", None).unwrap();
+    world.run(5_000);
+    world
+}
+
+#[test]
+fn a_snapshot_of_format_4_is_restored_with_its_gaps_and_its_replaced_expiries() {
+    let mut world = history_of_format_4();
+    world.restore(0, &read_snapshot("format-4"));
+    assert_eq!(world.store(0).len(), 1);
+    let now = world.now(0);
+    for news in world.nodes[1].replica.store_mut().news(0, usize::MAX) {
+        world.nodes[0].replica.receive(now, &news).unwrap();
+    }
+    assert_eq!(world.get(0, "k"), None);
+    world.reunite();
+    world.run(5_000);
+    assert_eq!([0, 1].map(|node| world.store(node).len()), [0, 0]);
 }
 
 fn read_snapshot(file: &str) -> Vec<u8> {
