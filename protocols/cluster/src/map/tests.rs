@@ -198,8 +198,8 @@ fn a_snapshot_of_format_1_is_restored_and_a_later_format_is_named() {
 
     assert!(map.expire_keys(|| start.wall + TIMEOUT));
     assert_eq!(values(&map), [Some("1".into()), None, None, None]);
-    let later = [b"RMSS\x04", &SNAPSHOT_1[5..]].concat();
-    assert_eq!(restore(&later).unwrap_err(), kv_store::snapshot::SnapshotError::Version(4));
+    let later = [b"RMSS\x05", &SNAPSHOT_1[5..]].concat();
+    assert_eq!(restore(&later).unwrap_err(), kv_store::snapshot::SnapshotError::Version(5));
 }
 
 #[test]
