@@ -11,6 +11,7 @@ use super::*;
 
 mod cache;
 mod collections;
+mod concurrent_expiry;
 mod loading;
 
 /// A store with one client, without a network.
