@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A data directory that is deleted, replaced or renamed while in use, or that belongs to another user. Needs root."""
+"""A data directory that is deleted, replaced, moved or overwritten while in use, or that belongs to another user. Needs root."""
 
 import os
 import shutil
@@ -86,15 +86,52 @@ def leave_at_once(context: Context) -> None:
     expect(not node.cli("leave").ok, "the leave hides the loss")
 
 
-def renamed_directory(context: Context) -> None:
-    """A node and a server keep working in a directory that has only been renamed."""
+def moved_directory(context: Context) -> None:
+    """A node and a server refuse writes while their directory is moved away, and take writes again when it is back."""
     server = context.cell(["a"]).start()["a"]
     for member, path in (start_with_key(context, "--fsync", "always"), "/kv/shade"), (server, "/v1/kv/shade"):
-        member.data_dir = member.data_dir.rename(member.data_dir.with_suffix(".moved"))
-        expect(member.put(path, "dark").ok and member.is_ready(), f"{member.name} refuses the write")
+        moved = member.data_dir.rename(member.data_dir.with_suffix(".moved"))
+        expect(not member.put(path, "lost").ok, f"{member.name} acknowledges a write that its restart would lose")
+        wait_until(lambda member=member: not member.is_ready(), f"{member.name} notices the move")
+        expect_refusal(member, path)
+        moved.rename(member.data_dir)
+        wait_until(member.is_ready, f"{member.name} notices the return")
+        expect(member.put(path, "dark").ok, f"{member.name} refuses the write")
         member.restart()
         member.wait_ready()
-        expect(member.get(path).ok, f"{member.name} has lost the write")
+        expect(member.get(path + "?raw" * (member is server)).body == b"dark", f"{member.name} has lost the write")
+
+
+def overwritten_store(context: Context) -> None:
+    """A node refuses writes once a backup has been copied over its store, and leaves that backup intact."""
+    node = start_with_key(context)
+    backup = context.folder / "backup"
+    expect(node.cli("backup", backup).ok, "the backup has failed")
+    shutil.copyfile(backup, node.data_dir / "store.redb")
+    expect("overwritten" in node.put("/kv/shade", "lost").text, "the write is not refused with the cause")
+    findings = node.cli("doctor")
+    expect(not findings.ok and "overwritten" in findings.text, "the doctor does not name the cause:", findings.text)
+    expect(not node.cli("leave").ok, "the leave hides the loss")
+    node.wait()
+    expect((node.data_dir / "store.redb").read_bytes() == backup.read_bytes(), "the node has written to the backup")
+
+
+def overwritten_cell(context: Context) -> None:
+    """A server exits once an older copy has overwritten its database or its journal, and acknowledges nothing more."""
+    for name in "cell.redb", "cell.journal":
+        server = context.cell([name.replace(".", "-")]).start()[name.replace(".", "-")]
+        file = server.data_dir / name
+        older = file.read_bytes()
+        server.restart()
+        server.wait_ready()
+        expect(server.put("/v1/kv/colour", "red").ok, "the write is refused")
+        file.write_bytes(older)
+        expect(not server.put("/v1/kv/shade", "lost").ok, f"the server acknowledges a write after a copy of {name}")
+        expect(server.wait() == 1 and "overwritten" in server.log(), "the server does not name the cause")
+    # The server has moved the records of its overwritten journal into the database.
+    server.start()
+    server.wait_ready()
+    expect(server.get("/v1/kv/colour?raw").body == b"red", "the key is lost")
 
 
 def deleted_cell(context: Context) -> None:
@@ -143,7 +180,9 @@ if __name__ == "__main__":
         replaced_store,
         replaced_directory,
         leave_at_once,
-        renamed_directory,
+        moved_directory,
+        overwritten_store,
+        overwritten_cell,
         deleted_cell,
         files_of_root,
     )

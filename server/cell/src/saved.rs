@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use crate::parcel::Parcel;
 
-/// Message of a server whose open database or journal has been deleted. `kv-demo doctor` recognises the words "deleted or
-/// replaced".
-pub(crate) const FILES_DELETED: &str = "this server's files have been deleted or replaced, so it refuses writes: before you stop \
-    the server, save the cell with `kv-demo cell backup FILE` at its leader, or here with `--stale`";
+/// Message of a server whose next start would not find its open database or journal. `kv-demo doctor` recognises the words
+/// "been deleted or replaced".
+pub(crate) const FILES_DELETED: &str = "this server's files have been deleted or replaced, or a move or a mount hides them, so it \
+    refuses writes: put the files back, or before you stop the server, save the cell with `kv-demo cell backup FILE` at its \
+    leader, or here with `--stale`";
 
 /// Content of a server's disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -5,27 +5,30 @@
 //! | this one | opening and shrinking of databases |
 //! | `file` | syncs, copies and atomic replacement of files; why a failed sync is never trusted |
 //! | `backend` | the file below a database |
-//! | `deletion` | files that are deleted while they are in use |
+//! | `path_watch` | files that are deleted, replaced, moved or hidden while they are in use |
+//! | `watched_file` | files that are overwritten while they are in use |
 //! | `worker` | the thread |
 
 mod backend;
-mod deletion;
 mod file;
+mod path_watch;
+mod watched_file;
 mod worker;
 
 use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 pub use kv_basics::owner::{OWN_THE_FOLDER, name_owner};
 use redb::{CompactionMode, Database};
 
 use self::backend::open_database;
-pub use self::deletion::DeletionWatch;
 pub use self::file::{
     copy_file, create_directory, free_space, is_failed_sync, is_full, open_file, read_file,
     replace_private_file, require_space, sync_file, sync_parent,
 };
+pub use self::path_watch::PathWatch;
+pub use self::watched_file::WatchedFile;
 pub use self::worker::WorkerThread;
 
 /// Reason why a database cannot be opened, or not be used any more.
@@ -79,25 +82,37 @@ const COMPACT_ABOVE: u64 = 80 << 20;
 /// redb rounds large values up to a power of two, and doubles the file when it is full.
 const COMPACT_FACTOR: u64 = 4;
 
-/// Opens the database at this path. Creates missing files and folders.
+/// Opens the database at this path. Creates missing files and folders. Also returns the file below the database, which
+/// tells whether a restart would still find the commits.
 ///
 /// redb's cache gets `cache_len` bytes. Callers keep the data in memory themselves, and the default of 1 GiB would duplicate it.
 ///
 /// # Errors
 ///
-/// [`StorageError`]. The file is unchanged.
-pub fn open(path: &Path, cache_len: usize) -> Result<Database, StorageError> {
+/// [`StorageError`]. The file is unchanged. A file without bytes counts as damaged.
+pub fn open(path: &Path, cache_len: usize) -> Result<(Database, WatchedFile), StorageError> {
     if let Some(folder) = path.parent() {
         create_directory(folder).map_err(StorageError::Folder)?;
     }
     if is_missing(path) {
-        create(path, cache_len)?;
+        create(&follow_links(path), cache_len)?;
     }
-    open_in_place(path, cache_len)
+    let file = WatchedFile::open(path).map_err(StorageError::Folder)?;
+    Ok((open_existing(&file, cache_len)?, file))
 }
 
 fn is_missing(path: &Path) -> bool {
-    fs::symlink_metadata(path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+    fs::metadata(path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+}
+
+/// Returns the path at which a missing file belongs. That is another path if the file's name is a symbolic link.
+fn follow_links(path: &Path) -> PathBuf {
+    let mut path = path.to_owned();
+    // The links form no cycle, because a cycle causes another error than a missing file.
+    while let Ok(target) = fs::read_link(&path) {
+        path.set_file_name(target);
+    }
+    path
 }
 
 /// Creates an empty database under another name first, because a half-created file could not be told from a damaged one.
@@ -105,28 +120,36 @@ fn create(path: &Path, cache_len: usize) -> Result<(), StorageError> {
     let mut unfinished = path.as_os_str().to_owned();
     unfinished.push(".creating");
     let unfinished = Path::new(&unfinished);
-    let _locked = match open_in_place(unfinished, cache_len) {
-        // A killed process has left this file, which never holds any data.
+    let open_unfinished = || {
+        let file = WatchedFile::open(unfinished).map_err(StorageError::Folder)?;
+        open_database(&file, cache_len)
+    };
+    let _locked = match open_unfinished() {
+        // A killed process or a full disk has left this file, which never holds any data.
         Err(StorageError::Damaged(_)) => {
             fs::remove_file(unfinished).map_err(StorageError::Folder)?;
-            open_in_place(unfinished, cache_len)?
+            open_unfinished()?
         }
         opened => opened?,
     };
     // Another process may have created the database before we had the lock.
-    if is_missing(path) { fs::rename(unfinished, path) } else { fs::remove_file(unfinished) }
-        .map_err(StorageError::Folder)
+    if is_missing(path) {
+        fs::rename(unfinished, path).and_then(|()| sync_parent(path))
+    } else {
+        fs::remove_file(unfinished)
+    }
+    .map_err(StorageError::Folder)
 }
 
-fn open_in_place(path: &Path, cache_len: usize) -> Result<Database, StorageError> {
-    let file = open_file(path).map_err(StorageError::Folder)?;
-    let is_new = file.metadata().map_err(StorageError::Folder)?.len() == 0;
-    let opened = open_database(file, cache_len);
-    if is_new && matches!(opened, Err(StorageError::Folder(_))) {
-        // The next start would take a database that was only half created, as on a full disk, for a damaged one.
-        let _ = fs::remove_file(path);
+/// Opens the database in a file that must already contain one.
+fn open_existing(file: &WatchedFile, cache_len: usize) -> Result<Database, StorageError> {
+    let about = file.clone_handle().and_then(|handle| handle.metadata());
+    if about.map_err(StorageError::Folder)?.len() == 0 {
+        // redb would treat the file as a new database, and the member would start without the data that belongs here.
+        let why = "it is empty, as after a failed backup or copy";
+        return Err(StorageError::Damaged(why.to_owned()));
     }
-    opened
+    open_database(file, cache_len)
 }
 
 /// Opens a database again after a failed write or sync, as redb refuses everything after that. The database then has
@@ -134,14 +157,10 @@ fn open_in_place(path: &Path, cache_len: usize) -> Result<Database, StorageError
 ///
 /// # Errors
 ///
-/// [`StorageError`]. The file is unchanged.
-pub fn reopen(path: &Path, cache_len: usize) -> Result<Database, StorageError> {
-    let file = file::reopen_file(path).map_err(StorageError::Folder)?;
-    if file.metadata().map_err(StorageError::Folder)?.len() == 0 {
-        // redb would treat the file as a new database.
-        return Err(StorageError::Damaged("it is empty".to_owned()));
-    }
-    open_database(file, cache_len)
+/// [`StorageError`], also if the file is missing or overwritten. The file is unchanged.
+pub fn reopen(file: &WatchedFile, cache_len: usize) -> Result<Database, StorageError> {
+    file.reopen().map_err(StorageError::Folder)?;
+    open_existing(file, cache_len)
 }
 
 /// Returns whether a database file is so much longer than its `data_len` bytes of keys and values that it should be
@@ -181,4 +200,33 @@ pub fn require_space_for_copy(path: &Path) -> io::Result<()> {
 #[must_use]
 pub fn file_len(path: &Path) -> u64 {
     fs::metadata(path).map_or(0, |attributes| attributes.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CACHE_LEN: usize = 1 << 20;
+
+    #[test]
+    fn an_empty_file_is_refused_and_stays_as_it_is() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("store");
+        fs::write(&path, "").unwrap();
+        assert!(matches!(open(&path, CACHE_LEN), Err(StorageError::Damaged(_))));
+        assert_eq!(fs::read(&path).unwrap(), b"");
+    }
+
+    #[test]
+    #[cfg(unix)]
+    fn the_target_of_a_link_is_created_under_another_name_too() {
+        let folder = tempfile::tempdir().unwrap();
+        let [link, target, unfinished] =
+            ["link", "target", "target.creating"].map(|name| folder.path().join(name));
+        std::os::unix::fs::symlink("target", &link).unwrap();
+        // This is what a crash at the first write leaves.
+        fs::write(&unfinished, "").unwrap();
+        open(&link, CACHE_LEN).unwrap();
+        assert!(link.is_symlink() && file_len(&target) > 0 && !unfinished.exists());
+    }
 }

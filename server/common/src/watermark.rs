@@ -7,6 +7,8 @@
 //!
 //! The watermark itself is synced a little later, to avoid a delay. After a power failure it may therefore be too low,
 //! but never too high.
+//!
+//! Unlike the database, the file is not watched while it is in use. It holds no data, so a restart finds every write without it.
 
 use std::fs::File;
 use std::io::{self, Seek as _, SeekFrom, Write as _};

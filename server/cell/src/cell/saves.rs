@@ -80,6 +80,14 @@ impl Saves {
         tick < self.stalled_until || self.are_files_deleted
     }
 
+    /// Gives the pending writes new deadlines. They were waiting for free space or for the return of the files, and the disk
+    /// must not look slow because of that.
+    fn reset_deadlines(&mut self, tick: u64) {
+        self.stalled_until = 0;
+        let due = self.pending.iter_mut().filter_map(|save| save.due_at.as_mut());
+        due.for_each(|due_at| *due_at = (tick + STALL_TICKS).max(*due_at));
+    }
+
     /// Returns whether it is certain that the disk will not confirm a write.
     pub(super) const fn takes_no_writes(&self) -> bool {
         self.is_disk_full || self.are_files_deleted
@@ -115,20 +123,19 @@ impl Cell {
     /// Reports whether the disk is full. The server refuses its clients' writes meanwhile.
     pub fn set_disk_full(&mut self, is_full: bool) {
         if core::mem::replace(&mut self.saves.is_disk_full, is_full) && !is_full {
-            // The pending writes were waiting for free space. Reset their deadlines, so that the disk
-            // does not look slow.
-            self.saves.stalled_until = 0;
-            let due = self.saves.pending.iter_mut().filter_map(|save| save.due_at.as_mut());
-            due.for_each(|due_at| *due_at = (self.ticks + STALL_TICKS).max(*due_at));
+            self.saves.reset_deadlines(self.ticks);
         }
     }
 
-    /// Reports that the server's open files have been deleted or replaced. The server refuses its clients' writes for good.
-    pub const fn handle_files_deleted(&mut self) {
-        self.saves.are_files_deleted = true;
+    /// Reports whether the server's open files have been deleted, replaced, moved or hidden. The server refuses its
+    /// clients' writes meanwhile.
+    pub fn set_files_deleted(&mut self, are_deleted: bool) {
+        if core::mem::replace(&mut self.saves.are_files_deleted, are_deleted) && !are_deleted {
+            self.saves.reset_deadlines(self.ticks);
+        }
     }
 
-    /// Returns whether the server's open files have been deleted or replaced.
+    /// Returns whether the server's open files have been deleted, replaced, moved or hidden.
     #[must_use]
     pub const fn are_files_deleted(&self) -> bool {
         self.saves.are_files_deleted

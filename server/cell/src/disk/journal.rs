@@ -10,11 +10,10 @@
 //! with that mark are valid. Each record also has a sequence number, which reveals a record that the disk wrote
 //! to the wrong place.
 
-use std::fs::File;
-use std::io::{self, Seek as _, SeekFrom, Write as _};
+use std::io;
 use std::path::Path;
 
-use kv_common::storage;
+use kv_common::storage::{self, WatchedFile};
 use rumormill::codec::Reader;
 
 use crate::form::{Form, List, UpTo, form};
@@ -61,7 +60,7 @@ form!(
 
 #[derive(Debug)]
 pub(super) struct Journal {
-    file: File,
+    file: WatchedFile,
     /// `None` until the database has a mark.
     mark: Option<Mark>,
     len: usize,
@@ -95,8 +94,8 @@ impl Journal {
     pub(super) fn open(folder: &Path, mark: Option<Mark>) -> io::Result<JournalContent> {
         let path = folder.join(FILE);
         let mut damage = (mark.is_some() && !path.try_exists()?).then_some("it is missing");
-        let mut file = storage::open_file(&path)?;
-        let bytes = storage::read_file(&file)?;
+        let file = WatchedFile::open(&path)?;
+        let bytes = file.read_all()?;
         let record = |at| mark.and_then(|mark| record(bytes.get(at..)?, mark));
         let (mut saves, mut len, mut records) = (Vec::new(), 0, 0);
         while let Some(content) = record(len) {
@@ -110,12 +109,15 @@ impl Journal {
         if (len..bytes.len()).step_by(BLOCK).any(|at| record(at).is_some()) {
             damage = Some("it has a gap");
         }
-        file.seek(SeekFrom::Start(len as u64))?;
         Ok(JournalContent {
             journal: Self { file, mark, len, records, reserved: bytes.len() },
             saves,
             damage,
         })
+    }
+
+    pub(super) const fn file(&self) -> &WatchedFile {
+        &self.file
     }
 
     /// Number of current records.
@@ -162,12 +164,8 @@ impl Journal {
         if self.len + record.len() > end {
             return Ok(false);
         }
-        if let Err(error) = self.file.write_all(&record) {
-            // The next record starts at the same offset.
-            self.file.seek(SeekFrom::Start(self.len as u64))?;
-            return Err(error);
-        }
-        storage::sync_file(&self.file)?;
+        self.file.write_at(self.len as u64, &record)?;
+        self.file.sync()?;
         self.len += record.len();
         self.records += 1;
         Ok(true)
@@ -179,19 +177,18 @@ impl Journal {
         if mark.is_some() && self.reserved < FILE_LEN {
             self.reserve()?;
         }
-        self.file.rewind()
+        Ok(())
     }
 
     /// Preallocates the file, so that votes can be stored on a full disk. Syncs are also faster if the length is fixed.
     /// If there is no space to preallocate, the file grows on demand.
     fn reserve(&mut self) -> io::Result<()> {
-        self.file.seek(SeekFrom::Start(self.reserved as u64))?;
-        match self.file.write_all(&vec![0; FILE_LEN - self.reserved]) {
+        match self.file.write_at(self.reserved as u64, &vec![0; FILE_LEN - self.reserved]) {
             Err(error) if storage::is_full(&error) => return Ok(()),
             written => written?,
         }
         self.reserved = FILE_LEN;
-        storage::sync_file(&self.file)
+        self.file.sync()
     }
 }
 

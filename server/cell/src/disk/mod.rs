@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use kv_common::storage::{self, DeletionWatch, StorageError};
+use kv_common::storage::{self, StorageError, WatchedFile};
 use kv_common::watermark::{Position, Watermark, find_loss, report_replaced};
 use redb::{Database, ReadableDatabase as _, ReadableTable as _, TableDefinition};
 use rumormill_net::entropy;
@@ -127,6 +127,8 @@ pub struct Disk {
     writer: storage::WorkerThread<DiskWrite>,
     is_full: Arc<AtomicBool>,
     is_deleted: Arc<AtomicBool>,
+    /// The files of the database and of the journal.
+    watched: [WatchedFile; 2],
     observer: SyncObserver,
 }
 
@@ -149,6 +151,7 @@ impl Disk {
     ) -> Result<(Self, Saved), DiskError> {
         let folder_error = DiskError::folder(folder);
         let FolderContent { files, mut saved, mut pending, loss } = open_files(folder)?;
+        let watched = [files.file.clone(), files.journal.file().clone()];
         let is_stamped = files.position.commits > 0;
         if let Some(loss) = &loss {
             if saved.snapshot.is_empty() {
@@ -187,7 +190,7 @@ impl Disk {
         let observer = writer.observer();
         let run = move |work: &_| writer.run(work);
         let writer = storage::WorkerThread::start(run).map_err(folder_error)?;
-        Ok((Self { writer, is_full, is_deleted, observer }, saved))
+        Ok((Self { writer, is_full, is_deleted, watched, observer }, saved))
     }
 
     /// Calls `observer` with the duration of each later sync of the journal and of each commit of the database. The
@@ -207,10 +210,16 @@ impl Disk {
         self.is_full.load(Ordering::Relaxed)
     }
 
-    /// Returns whether the files have been deleted or replaced. No write is confirmed from then on.
+    /// Returns whether the files have been deleted, replaced, moved or hidden. No write is confirmed until they are back.
     #[must_use]
     pub fn is_deleted(&self) -> bool {
         self.is_deleted.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the disk's thread has found that another process has written to the files. That ends the thread.
+    #[must_use]
+    pub fn is_overwritten(&self) -> bool {
+        self.watched.iter().any(WatchedFile::is_overwritten)
     }
 }
 
@@ -235,24 +244,14 @@ struct Files {
     created_at: u64,
     /// Format version in the database.
     format: Vec<u8>,
-    deletions: [DeletionWatch; 2],
-}
-
-fn watch_files(folder: &Path) -> io::Result<[DeletionWatch; 2]> {
-    let [database, journal] =
-        [FILE, journal::FILE].map(|name| DeletionWatch::open(&folder.join(name)));
-    Ok([database?, journal?])
+    /// The file below the database.
+    file: WatchedFile,
 }
 
 fn open_files(folder: &Path) -> Result<FolderContent, DiskError> {
     let (folder_error, unopened) = (DiskError::folder(folder), DiskError::unopened(folder));
     let path = folder.join(FILE);
-    let is_empty = fs::metadata(&path).is_ok_and(|attributes| attributes.len() == 0);
-    if is_empty && folder.join(WATERMARK_FILE).exists() {
-        // `redb` would treat the file as a new database.
-        return Err(unopened(StorageError::Damaged("it is empty".to_owned())));
-    }
-    let database = storage::open(&path, CACHE_LEN).map_err(unopened)?;
+    let (database, file) = storage::open(&path, CACHE_LEN).map_err(unopened)?;
     let DatabaseContent { mut saved, mark, stamp, format } =
         read(&database).map_err(|error| match error {
             ReadError::Newer(found) => DiskError::Newer { path: path.clone(), found },
@@ -294,9 +293,7 @@ fn open_files(folder: &Path) -> Result<FolderContent, DiskError> {
             Position { database, ..Position::default() }
         }
     };
-    let deletions = watch_files(folder).map_err(folder_error)?;
-    let files =
-        Files { database, path, journal, watermark, position, created_at, format, deletions };
+    let files = Files { database, path, journal, watermark, position, created_at, format, file };
     Ok(FolderContent { files, saved, pending, loss })
 }
 

@@ -77,19 +77,8 @@ fn files_around(database: Database, folder: &Path) -> Files {
     let watermark = Watermark::open(&folder.join(WATERMARK_FILE)).unwrap().0;
     let path = folder.join(FILE);
     let position = Position::default();
-    // The database may exist only in memory.
-    let deletion = DeletionWatch::open(&folder.join(journal::FILE)).unwrap();
-    let deletions = [deletion.clone(), deletion];
-    Files {
-        database,
-        path,
-        journal,
-        watermark,
-        position,
-        created_at: 0,
-        format: format(0),
-        deletions,
-    }
+    let file = WatchedFile::open(&path).unwrap();
+    Files { database, path, journal, watermark, position, created_at: 0, format: format(0), file }
 }
 
 fn entry(index: u64) -> DiskWrite {
@@ -404,4 +393,72 @@ fn a_snapshot_that_waited_for_another_is_written_without_a_further_write() {
         assert_eq!(saved_numbers.recv_timeout(Duration::from_secs(120)), Ok(Ok(number)));
     }
     drop(disk);
+}
+
+/// Opens a new folder, and stores a snapshot and the entry 1. Later entries go to the journal.
+fn open_with_journal(folder: &Path, fsync: Fsync) -> (Disk, Receiver<Result<u64, String>>) {
+    let (sender, saved_numbers) = mpsc::channel();
+    let on_saved = move |number| sender.send(number).unwrap_or_default();
+    let (disk, _) = Disk::open(folder, fsync, on_saved).unwrap();
+    let metadata = vec![(MetadataKey::Format, format(1))];
+    disk.write(DiskWrite { metadata, snapshot: Some(vec![2].into()), ..entry(1) });
+    assert_eq!(saved_numbers.recv().unwrap(), Ok(1));
+    (disk, saved_numbers)
+}
+
+#[test]
+#[cfg(unix)]
+fn a_write_in_a_moved_folder_is_reported_when_the_folder_is_back() {
+    for fsync in [Fsync::Always, Fsync::Everysec] {
+        let root = tempfile::tempdir().unwrap();
+        let [folder, moved] = ["data", "moved"].map(|name| root.path().join(name));
+        let (disk, saved_numbers) = open_with_journal(&folder, fsync);
+        fs::rename(&folder, &moved).unwrap();
+        disk.write(entry(2));
+        while !disk.is_deleted() {
+            std::thread::yield_now();
+        }
+        assert!(saved_numbers.try_recv().is_err());
+        fs::rename(&moved, &folder).unwrap();
+        assert_eq!((saved_numbers.recv().unwrap(), disk.is_deleted()), (Ok(2), false));
+        drop(disk);
+        assert_eq!(open(&folder).1.entries.len(), 2);
+    }
+}
+
+#[test]
+#[cfg(unix)]
+fn no_write_is_reported_after_a_file_was_overwritten() {
+    let long = || DiskWrite { entries: vec![(4, vec![7; 200 << 10])], ..entry(4) };
+    for name in [FILE, journal::FILE] {
+        // The first write is meant for the journal, and the second for the database.
+        for save in [entry(4), long()] {
+            let folder = tempfile::tempdir().unwrap();
+            let (disk, saved_numbers) = open_with_journal(folder.path(), Fsync::Always);
+            let path = folder.path().join(name);
+            let older = fs::read(&path).unwrap();
+            for save in [DiskWrite { snapshot: Some(vec![3].into()), ..entry(2) }, entry(3)] {
+                disk.write(save);
+                saved_numbers.recv().unwrap().unwrap();
+            }
+            fs::write(&path, &older).unwrap();
+            disk.write(save);
+            assert!(saved_numbers.recv().unwrap().is_err() && disk.is_overwritten(), "{name}");
+            drop(disk);
+            assert!(fs::read(&path).unwrap() == older, "the copy of {name} is spoilt");
+            if name == journal::FILE {
+                let saved = open(folder.path()).1;
+                assert!(saved.entries.contains_key(&3), "the journal's record is lost");
+                assert!(!saved.metadata.contains_key(&MetadataKey::Loss));
+            }
+        }
+    }
+}
+
+#[test]
+fn an_empty_database_in_a_new_folder_is_refused() {
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join(FILE), "").unwrap();
+    let error = Disk::open(folder.path(), Fsync::Always, |_| ()).unwrap_err().to_string();
+    assert!(error.contains("it is empty") && error.contains("rename it"), "{error}");
 }

@@ -7,8 +7,11 @@
 //! stops the thread, and the server exits. That includes a failed sync, even for lack of space, because it is then
 //! unknown which earlier writes have reached the disk.
 //!
-//! Once the database or the journal has been deleted, no write is reported as safe any more. The server keeps running, because
-//! its state may be the last copy, of which an operator can still take a backup.
+//! While the database or the journal is not at its path, no write is reported as safe. The server keeps running, because
+//! the files may come back, and because its state may be the last copy, of which an operator can still take a backup.
+//!
+//! A file that another process has overwritten stops the thread. That process may be a second server with the same identity,
+//! on a network share without locks. If this server went on, it would renew sessions that the other server lets expire.
 
 use std::io;
 use std::path::PathBuf;
@@ -17,7 +20,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
-use kv_common::storage::{self, DeletionWatch, StorageError};
+use kv_common::storage::{self, StorageError, WatchedFile};
 use kv_common::watermark::{Position, Watermark};
 use redb::{Database, ReadableDatabase as _, ReadableTable as _};
 use rumormill::Instant;
@@ -40,8 +43,8 @@ use crate::saved::{DiskWrite, FILES_DELETED, MetadataKey};
 const WATERMARK_PAUSE: u32 = 100;
 /// Interval of write attempts while the disk is full.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// Interval at which an idle thread checks whether its files have been deleted.
-const DELETION_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// Interval at which an idle thread checks whether its files are still its own.
+const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Free space in bytes that is needed before a write is retried. The database grows by more than the data written.
 const ROOM_MIN: u64 = 4 << 20;
 /// Maximum size in bytes of entries that wait for a sync with [`Fsync::Everysec`].
@@ -76,15 +79,17 @@ pub(super) struct Writer<F> {
     pending_len: usize,
     /// Set while the disk is full. Shared with other threads.
     is_full: Arc<AtomicBool>,
-    /// Watches of the database and of the journal.
-    deletions: [DeletionWatch; 2],
-    /// Set once one of these files has been deleted or replaced. Shared with other threads.
+    /// The file below the database.
+    file: WatchedFile,
+    /// Set while the database or the journal is not at its path. Shared with other threads.
     is_deleted: Arc<AtomicBool>,
     fsync: Fsync,
     on_saved: F,
     observer: SyncObserver,
     /// Number of the last write that has not been reported as safe.
     last_unreported: Option<u64>,
+    /// Number of the last write that is stored, but is reported only when the files are back at their paths.
+    last_withheld: Option<u64>,
     clock: Clock,
     /// Time of the next sync, or of the next attempt on a full disk.
     sync_at: Option<Instant>,
@@ -103,7 +108,7 @@ pub(super) struct Writer<F> {
 impl<F: Fn(Result<u64, String>)> Writer<F> {
     /// Creates a writer for open files. The journal has all `pending` writes.
     pub(super) fn new(files: Files, pending: Vec<DiskWrite>, fsync: Fsync, on_saved: F) -> Self {
-        let Files { database, path, journal, watermark, position, created_at, format, deletions } =
+        let Files { database, path, journal, watermark, position, created_at, format, file } =
             files;
         Self {
             database: Some(database),
@@ -117,12 +122,13 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
             pending_len: 0,
             pending,
             is_full: Arc::default(),
-            deletions,
+            file,
             is_deleted: Arc::default(),
             fsync,
             on_saved,
             observer: SyncObserver::default(),
             last_unreported: None,
+            last_withheld: None,
             clock: Clock::start(),
             sync_at: None,
             watermark_sync_at: None,
@@ -138,7 +144,7 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
         Arc::clone(&self.is_full)
     }
 
-    /// Shared flag that is set once the files have been deleted or replaced.
+    /// Shared flag that is set while the files are not at their paths.
     pub(super) fn is_deleted(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.is_deleted)
     }
@@ -150,6 +156,10 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
 
     pub(super) fn run(mut self, work: &Receiver<DiskWrite>) {
         if let Err(error) = self.work(work) {
+            if self.journal.file().is_overwritten() {
+                // The journal's records are still in memory. The database takes them, unless it was overwritten too.
+                let _ = self.catch_up();
+            }
             let folder = self.path.parent().unwrap_or(&self.path);
             (self.on_saved)(Err(format!("{}: {error}", folder.display())));
         }
@@ -161,11 +171,11 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
             let has_snapshot = self.background.is_some() || self.next_background.is_some();
             let first = match next_sync {
                 _ if has_snapshot => work.recv_timeout(Duration::ZERO),
-                None => work.recv_timeout(DELETION_CHECK_INTERVAL),
+                None => work.recv_timeout(FILE_CHECK_INTERVAL),
                 Some(at) => work.recv_timeout(at.saturating_since(self.clock.now())),
             };
             if first.is_err() {
-                self.check_deletion();
+                self.check_files()?;
             }
             let is_last = matches!(first, Err(RecvTimeoutError::Disconnected));
             let saves = first.into_iter().chain(work.try_iter());
@@ -197,7 +207,7 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
             // Report only in this branch, after a successful write. The thread also wakes up for the watermark and for
             // snapshots, and at those times writes that a full disk refused may still be only in memory.
             if let Some(last) = self.last_unreported.take() {
-                self.report_saved(last);
+                self.report_saved(last)?;
             }
         }
         if self.watermark_sync_at.is_some_and(|at| is_last || at <= now) {
@@ -209,20 +219,34 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
         Ok(())
     }
 
-    /// Reports that the writes up to `number` are safe, unless they have gone into a deleted file.
-    fn report_saved(&self, number: u64) {
-        if !self.check_deletion() {
-            (self.on_saved)(Ok(number));
-        }
+    /// Reports that the writes up to `number` are safe, as soon as a restart would find them.
+    fn report_saved(&mut self, number: u64) -> io::Result<()> {
+        self.last_withheld = self.last_withheld.max(Some(number));
+        self.check_files()
     }
 
-    /// Returns whether the database or the journal has been deleted or replaced, and logs that once.
-    fn check_deletion(&self) -> bool {
-        let is_deleted = self.deletions.iter().any(DeletionWatch::is_deleted);
-        if is_deleted && !self.is_deleted.swap(true, Ordering::Relaxed) {
-            tracing::error!("{}: {FILES_DELETED}", self.path.display());
+    /// Checks that the database and the journal are at their paths, and logs each change of that. If they are, reports the
+    /// withheld writes.
+    ///
+    /// # Errors
+    ///
+    /// One of the files has been overwritten, or cannot be read.
+    fn check_files(&mut self) -> io::Result<()> {
+        let files = [&self.file, self.journal.file()];
+        files.into_iter().try_for_each(WatchedFile::check_content)?;
+        let is_deleted = files.into_iter().any(WatchedFile::is_missing);
+        let path = self.path.display();
+        match (self.is_deleted.swap(is_deleted, Ordering::Relaxed), is_deleted) {
+            (false, true) => tracing::error!("{path}: {FILES_DELETED}"),
+            (true, false) => {
+                tracing::info!("{path}: the files are back, so writes are accepted again")
+            }
+            _ => {}
         }
-        is_deleted
+        if let Some(number) = self.last_withheld.take_if(|_| !is_deleted) {
+            (self.on_saved)(Ok(number));
+        }
+        Ok(())
     }
 
     /// Returns whether writes may be acknowledged before they are on disk.
@@ -238,6 +262,8 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
     fn add_to_journal(&mut self, room: Room) -> Result<bool, redb::Error> {
         let new = &self.pending[self.in_journal..];
         if !new.is_empty() {
+            // A second server changes the database first. Our record would then destroy one of that server's records.
+            self.file.check_content()?;
             let began = self.clock.now();
             if !self.journal.add(new, room)? {
                 return Ok(false);
@@ -269,12 +295,13 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
             self.background = Some(BackgroundSnapshot::new(save));
         }
         if let (Some(background), Some(database)) = (&mut self.background, &self.database) {
+            self.file.check_content()?;
             match background.advance(database, logged, &self.observer) {
                 Ok(None) => {}
                 Ok(Some(number)) => {
                     let data_len = background.data_len();
                     self.background = None;
-                    self.report_saved(number);
+                    self.report_saved(number)?;
                     let now = self.clock.now();
                     if data_len <= COMPACTED_MAX
                         && self.next_background.is_none()
@@ -327,7 +354,9 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
         // Use the journal's reserve, because the server cannot apply committed entries until they are on its disk.
         match self.add_to_journal(Room::DiskIsFull) {
             Ok(true) => {
-                self.last_unreported.take().into_iter().for_each(|last| self.report_saved(last));
+                if let Some(last) = self.last_unreported.take() {
+                    self.report_saved(last)?;
+                }
             }
             Err(error) if !is_full(&error) => return Err(error),
             Ok(false) | Err(_) => {}
@@ -358,6 +387,8 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
         if self.is_full.load(Ordering::Relaxed) && !has_room() {
             return Err(redb::Error::Io(io::ErrorKind::StorageFull.into()));
         }
+        // A transaction reads pages before its first write, and must not follow the pointers of another database.
+        self.file.check_content()?;
         let database = self.database.take().ok_or(redb::Error::PreviousIo)?;
         let position = Position { commits: self.position.commits + 1, records: 0, ..self.position };
         if self.position.commits == 0 {
@@ -436,7 +467,7 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
     /// the pending writes are done, and the journal restarts.
     fn reopen(&mut self) -> Result<(), redb::Error> {
         let database =
-            storage::reopen(&self.path, super::CACHE_LEN).map_err(|error| match error {
+            storage::reopen(&self.file, super::CACHE_LEN).map_err(|error| match error {
                 StorageError::Folder(error) => redb::Error::Io(error),
                 StorageError::InUse => redb::Error::DatabaseAlreadyOpen,
                 StorageError::Damaged(why) => redb::Error::Corrupted(why),

@@ -8,7 +8,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use kv_common::storage::{self, StorageError};
+use kv_common::storage::{self, StorageError, WatchedFile};
 use redb::{Database, ReadTransaction, ReadableTable as _};
 use tokio::sync::oneshot;
 
@@ -30,6 +30,7 @@ pub(crate) struct StoreSnapshot {
     pub(super) reading: ReadTransaction,
     /// Path of the store's file.
     pub(super) path: PathBuf,
+    pub(super) file: WatchedFile,
 }
 
 impl StoreSnapshot {
@@ -68,7 +69,9 @@ impl StoreSnapshot {
         let opened = storage::open(path, super::CACHE_LEN).map_err(to_io_error);
         let file = File::open(path);
         let _ = fs::remove_file(path);
-        self.copy_to(&opened?, on_progress).map_err(to_io_error)?;
+        self.copy_to(&opened?.0, on_progress).map_err(to_io_error)?;
+        // If the store was overwritten meanwhile, the copy mixes the pages of two databases.
+        self.file.check_content()?;
         file
     }
 

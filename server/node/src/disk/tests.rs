@@ -487,3 +487,52 @@ fn the_writer_thread_confirms_only_a_file_that_still_exists() {
     fs::remove_file(folder.path().join(FILE)).unwrap();
     assert_eq!((disk.request_confirmation(), next()), (4, (3, Some(DELETED))));
 }
+
+/// Opens a store, and returns a function that waits for the writer thread's next report.
+fn open_with_reports(folder: &Path) -> (Disk, impl Fn() -> (u64, Option<io::ErrorKind>) + use<>) {
+    let (on_synced, reports) = mpsc::channel();
+    let on_synced = move |number, error| _ = on_synced.send((number, error));
+    let (disk, _) = Disk::open(folder, Fsync::Always, on_synced).unwrap();
+    (disk, move || reports.recv_timeout(Duration::from_secs(60)).unwrap())
+}
+
+#[test]
+#[cfg(unix)]
+fn a_change_in_a_moved_directory_is_confirmed_when_the_directory_is_back() {
+    let root = tempdir().unwrap();
+    let [folder, moved] = ["data", "moved"].map(|name| root.path().join(name));
+    let (mut disk, next) = open_with_reports(&folder);
+    fs::rename(&folder, &moved).unwrap();
+    fs::create_dir(&folder).unwrap();
+    assert_eq!((disk.write_ballot("a vote".into()), next()), (1, (0, Some(DELETED))));
+    fs::rename(&moved, &folder).unwrap();
+    while next() != (1, None) {}
+    drop(disk);
+    assert_eq!(Disk::open(&folder, Fsync::No, |_, _| ()).unwrap().1.ballot, "a vote");
+}
+
+#[test]
+#[cfg(unix)]
+fn nothing_is_confirmed_or_written_after_the_file_was_overwritten() {
+    for has_change in [true, false] {
+        let folder = tempdir().unwrap();
+        let path = folder.path().join(FILE);
+        let (mut disk, next) = open_with_reports(folder.path());
+        let older = fs::read(&path).unwrap();
+        assert_eq!((disk.write_ballot("a vote".into()), next()), (1, (1, None)));
+        fs::write(&path, &older).unwrap();
+        let _ =
+            if has_change { disk.write_ballot("lost".into()) } else { disk.request_confirmation() };
+        assert_eq!(next(), (1, Some(OVERWRITTEN)));
+        drop(disk);
+        assert!(fs::read(&path).unwrap() == older, "the copy is spoilt");
+    }
+}
+
+#[test]
+fn an_empty_file_in_a_new_directory_is_rejected_with_the_fix() {
+    let folder = tempdir().unwrap();
+    fs::write(folder.path().join(FILE), "").unwrap();
+    let error = open(&folder, Fsync::No).unwrap_err().to_string();
+    assert!(error.contains("it is empty") && error.contains("`mv "), "{error}");
+}

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use kv_status::answers::HostFault;
 use thiserror::Error;
 
-use crate::disk::{DELETED, STORE_DELETED};
+use crate::disk::{DELETED, OVERWRITTEN, STORE_DELETED, STORE_OVERWRITTEN};
 
 /// A reason why writes cannot become durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -13,8 +13,11 @@ use crate::disk::{DELETED, STORE_DELETED};
 pub(crate) enum StoreFault {
     /// The disk is full or failing, which may pass.
     Disk(HostFault),
-    /// The store's file is gone as soon as the node closes it. This fault lasts, but the file can still be read.
+    /// A restart would not find the store's file, which has been deleted, replaced, moved or hidden. The file can still be
+    /// read, and the fault ends if the file comes back.
     Deleted,
+    /// Another process has written to the store's file. The fault lasts until the node restarts.
+    Overwritten,
 }
 
 impl StoreFault {
@@ -24,6 +27,7 @@ impl StoreFault {
     pub(super) const fn of(error: ErrorKind) -> Self {
         match error {
             DELETED => Self::Deleted,
+            OVERWRITTEN => Self::Overwritten,
             error => Self::Disk(HostFault::of_disk(error)),
         }
     }
@@ -33,6 +37,7 @@ impl StoreFault {
         match self {
             Self::Disk(fault) => fault.words(),
             Self::Deleted => STORE_DELETED,
+            Self::Overwritten => STORE_OVERWRITTEN,
         }
     }
 }
