@@ -408,7 +408,8 @@ impl Agent {
         let (before, node_health) = (registry.services.get(id), registry.node_health());
         // Many programs register the same service again and again.
         if before.is_some_and(|it| it.registration == registration) {
-            return Ok(PendingSave::default());
+            // The request may repeat one that the disk has refused. The writer skips a line that its file has already.
+            return Ok(self.save(&registration.to_saved(id)));
         }
         let saved = if registration.exists(id) {
             // Another service with the same ID passes on neither its health nor its running checks.

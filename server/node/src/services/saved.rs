@@ -4,6 +4,9 @@
 //! changes: a line is appended when a service changes or is removed, so that a change costs one short write
 //! however many services there are. After a second without changes the file is rewritten without superseded lines. Each
 //! line has its own checksum, and a node does not start with a damaged one: it could send clients to a wrong address.
+//!
+//! The writer has all lines in memory, so it simply rewrites a file that somebody has deleted, replaced or overwritten. But it
+//! saves nothing while the node's data folder is not at its path, because the folder that has taken its place may go again.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -14,7 +17,7 @@ use std::time::Duration;
 
 use kv_basics::fnv::Fnv1a;
 use kv_catalog::{ExternalNode, Health};
-use kv_common::storage::{self, WorkerThread, name_owner};
+use kv_common::storage::{self, PathWatch, WorkerThread, name_owner};
 use kv_status::answers::DISK_TIMEOUT;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -195,14 +198,32 @@ pub(super) fn unusable(data_dir: &Path, reason: &dyn core::fmt::Display) -> File
     FileError::new(&data_dir.join(FILE), format!("{reason}: {fix}"))
 }
 
+/// The file as this process has left it.
+#[derive(Debug)]
+struct AppendedFile {
+    file: File,
+    watch: PathWatch,
+    /// Length of all that was written, in bytes.
+    len: u64,
+}
+
+impl AppendedFile {
+    /// Returns whether a restart would find a line that is appended at this end of the file.
+    fn is_intact(&self) -> bool {
+        !self.watch.is_missing() && self.file.metadata().is_ok_and(|it| it.len() == self.len)
+    }
+}
+
 /// The open file, and its content.
 #[derive(Debug)]
 struct ServiceFile {
     path: PathBuf,
+    /// Watch of the data folder. `None` where a directory cannot be opened.
+    folder: Option<PathWatch>,
     /// Line of each service, by ID.
     lines: BTreeMap<String, String>,
     /// File for appending changes. `None` if a rewrite must come first, as after an error.
-    file: Option<File>,
+    file: Option<AppendedFile>,
     /// Length of the appended changes, in bytes.
     appended_len: usize,
     /// Set while the file may lack changes, because the last write or sync has failed.
@@ -272,27 +293,37 @@ impl ServiceFile {
     }
 
     fn append(&mut self, text: &str) -> io::Result<()> {
+        if self.file.take_if(|open| !open.is_intact()).is_some() {
+            return self.rewrite();
+        }
         if text.is_empty() && !self.is_failing {
             return Ok(());
         }
         let len: usize = self.appended_len + text.len();
-        let Some(file) = self.file.as_mut().filter(|_| len <= APPENDED_LEN_MAX) else {
+        let Some(open) = self.file.as_mut().filter(|_| len <= APPENDED_LEN_MAX) else {
             return self.rewrite();
         };
-        file.write_all(text.as_bytes())?;
+        open.file.write_all(text.as_bytes())?;
+        open.len += text.len() as u64;
         self.appended_len = len;
-        file.sync_data()
+        open.file.sync_data()?;
+        if open.is_intact() { Ok(()) } else { self.rewrite() }
     }
 
     /// Replaces the file with a new file of all services.
     fn rewrite(&mut self) -> io::Result<()> {
+        if self.folder.as_ref().is_some_and(PathWatch::is_missing) {
+            let why = "the data folder has been deleted or replaced, or a move or a mount hides it";
+            return Err(io::Error::other(why));
+        }
         let header = Header { format: FORMAT, services: self.lines.len() };
         let mut text = to_line(&header).unwrap_or_default();
         self.lines.values().for_each(|line| text.push_str(line));
         // Headers of checks may hold passwords.
         let file =
             storage::replace_private_file(&self.path, |file| file.write_all(text.as_bytes()))?;
-        (self.file, self.appended_len) = (Some(file), 0);
+        let (watch, len) = (PathWatch::open(&self.path)?, text.len() as u64);
+        (self.file, self.appended_len) = (Some(AppendedFile { file, watch, len }), 0);
         Ok(())
     }
 }
@@ -314,7 +345,9 @@ impl ServiceWriter {
     pub(super) fn start(data_dir: &Path, services: &[SavedEntry]) -> io::Result<Self> {
         let lines = services.iter().filter_map(|it| Some((it.id.clone(), to_line(it)?)));
         let (path, lines) = (data_dir.join(FILE), lines.collect());
-        let file = ServiceFile { path, lines, file: None, appended_len: 0, is_failing: false };
+        let folder = PathWatch::open(data_dir).ok();
+        let file =
+            ServiceFile { path, folder, lines, file: None, appended_len: 0, is_failing: false };
         WorkerThread::start(|changes| file.run(changes)).map(Self)
     }
 
@@ -392,6 +425,42 @@ mod tests {
         fs::remove_dir(obstacle).unwrap();
         assert_eq!(register(), Ok(()));
         assert_eq!(folder.names(), ["web"]);
+    }
+
+    #[test]
+    #[cfg(unix)]
+    fn a_file_that_somebody_has_changed_is_rewritten_before_the_acknowledgement() {
+        let changes: [fn(&Path); 3] = [
+            |path| fs::remove_file(path).unwrap(),
+            |path| fs::write(path, "").unwrap(),
+            |path| fs::rename(path, path.with_extension("old")).unwrap(),
+        ];
+        for change in changes {
+            let folder = Folder::new();
+            let writer = ServiceWriter::start(folder.0.path(), &[]).unwrap();
+            let register = |name| writer.save(&service(name)).0.unwrap().blocking_recv().unwrap();
+            register("db").unwrap();
+            change(&folder.0.path().join(FILE));
+            register("web").unwrap();
+            assert_eq!(folder.names(), ["db", "web"]);
+        }
+    }
+
+    #[test]
+    #[cfg(unix)]
+    fn no_change_is_acknowledged_while_the_folder_is_away() {
+        let root = TempDir::new().unwrap();
+        let [folder, moved] = ["data", "moved"].map(|name| root.path().join(name));
+        fs::create_dir(&folder).unwrap();
+        let writer = ServiceWriter::start(&folder, &[]).unwrap();
+        let register = |name| writer.save(&service(name)).0.unwrap().blocking_recv().unwrap();
+        register("db").unwrap();
+        fs::rename(&folder, &moved).unwrap();
+        fs::create_dir(&folder).unwrap();
+        register("web").unwrap_err();
+        fs::rename(&moved, &folder).unwrap();
+        register("web").unwrap();
+        assert_eq!(load(&folder).unwrap().len(), 2);
     }
 
     /// Saves changes fast enough that the file is not rewritten in between.
