@@ -13,10 +13,10 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Problem> {
     let fix = "correct the file, and it counts within seconds";
     found.extend(evidence.file_errors.iter().map(|error| Problem::new(error, fix)));
     let fault = evidence.unready.as_deref().and_then(HostFault::named);
-    // Nodes and servers both use these words when their open files are gone. The fix follows after a colon.
-    let deletion =
-        evidence.unready.as_deref().filter(|why| why.contains("been deleted or replaced"));
-    let fault = fault.or_else(|| deletion?.split_once(": "));
+    // Nodes and servers use these words when a restart would not find their writes. The fix follows after a colon.
+    let words = ["been deleted or replaced", "been overwritten"];
+    let loss = evidence.unready.as_deref().filter(|why| words.iter().any(|it| why.contains(it)));
+    let fault = fault.or_else(|| loss?.split_once(": "));
     found.extend(fault.map(|(what, fix)| Problem::new(what, fix)));
     if evidence.figure("access_file_failing") > 0 {
         let what = "the access file was rejected, so the previous tokens stay in force, even revoked tokens";
