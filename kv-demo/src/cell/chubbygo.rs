@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
+use kv_config::paths::{self, PathError};
 use kv_config::{BadAddr, BadSeed, Seed, SeedAddr};
 use kv_terminal::text_file::{self, TextError};
 use rumormill_coord::disk::Fsync;
@@ -65,6 +66,9 @@ pub(crate) enum ChubbyGoError {
         .0.display()
     )]
     Forgetful(PathBuf),
+    /// The `~` of the snapshot's path cannot be expanded.
+    #[error(transparent)]
+    Snapshot(#[from] PathError),
 }
 
 #[derive(Deserialize)]
@@ -137,7 +141,7 @@ pub(crate) fn server(path: &Path) -> Result<ServerConfig, ChubbyGoError> {
         http: (Ipv4Addr::LOCALHOST, http).into(),
         seeds,
         expect: file.servers_address.len() + 1,
-        data_dir: file.snapshotfilename.with_extension(""),
+        data_dir: paths::expand(&file.snapshotfilename.with_extension(""))?,
         fsync: match file.persistencestrategy {
             Strategy::Always => Fsync::Always,
             Strategy::Everysec => Fsync::Everysec,

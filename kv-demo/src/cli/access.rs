@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use clap::{ArgGroup, Args, Subcommand};
 use kv_common::access::{Access, AccessFile, AuditFormat, AuditLog, NewToken, Prefixes, Rules};
 use kv_config::server_options::LogFormat;
-use kv_terminal::text_file::{self, expand_home};
+use kv_terminal::text_file;
 
 /// Maximum size of the access file in bytes, which is enough for some 20 000 tokens.
 const FILE_LEN_MAX: u64 = 4 << 20;
@@ -39,7 +39,7 @@ impl AccessArgs {
             _ => AuditFormat::Text,
         };
         let open_log = |path: &Path| {
-            AuditLog::open(&expand_home(path), format).map_err(|error| {
+            AuditLog::open(path, format).map_err(|error| {
                 format!(
                     "--audit-log {} cannot be opened ({error}): name a file in a directory that the server may write to",
                     path.display()
@@ -57,7 +57,7 @@ impl AccessArgs {
 
 fn read_access_file(path: &Path) -> Result<String, String> {
     // A pipe is empty when it is read for the second time, which would revoke every token.
-    if expand_home(path).metadata().is_ok_and(|about| !about.is_file()) {
+    if path.metadata().is_ok_and(|about| !about.is_file()) {
         return Err("is not a regular file: name a file that the server can read again".to_owned());
     }
     text_file::read(path, FILE_LEN_MAX).map_err(|error| error.to_string())
@@ -159,7 +159,7 @@ fn save_token(path: &Path, secret: &str) -> io::Result<()> {
     let mut options = OpenOptions::new();
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let mut file = options.write(true).create_new(true).open(expand_home(path))?;
+    let mut file = options.write(true).create_new(true).open(path)?;
     writeln!(file, "{secret}")?;
     file.sync_all()
 }

@@ -15,8 +15,7 @@ use clap::{Arg, ArgMatches, Command, value_parser};
 use kv_admin::connection;
 use kv_admin::members::MembersFormat;
 use kv_config::secret::Secret;
-use kv_config::{HTTP_TOKEN, SeedAddr, read_switch};
-use kv_terminal::text_file::expand_home;
+use kv_config::{HTTP_TOKEN, SeedAddr, paths, read_switch};
 use rumormill_lock::Tls;
 
 use super::values::{self, Scheme};
@@ -150,8 +149,8 @@ struct Setting {
 }
 
 impl Setting {
-    fn path(&self) -> PathBuf {
-        expand_home(self.value.as_ref())
+    fn path(&self) -> Result<PathBuf, String> {
+        paths::expand(self.value.as_ref()).map_err(|error| self.blame(&error))
     }
 
     fn blame(&self, error: &dyn Error) -> String {
@@ -172,8 +171,8 @@ pub(crate) struct ClientSettings {
     client_cert: Option<Setting>,
     client_key: Option<Setting>,
     server_name: Option<Setting>,
-    /// The token and its source, unless `KV_DEMO_HTTP_TOKEN` holds it.
-    token: Option<(String, Secret)>,
+    /// The source of the token, unless `KV_DEMO_HTTP_TOKEN` holds it, and the token or the error of its path.
+    token: Option<(String, Result<Secret, String>)>,
 }
 
 /// Returns the values of an argument as they were written. The command may lack the argument.
@@ -221,9 +220,9 @@ impl ClientSettings {
         // Whoever names a CA file expects TLS, and must not send a token in clear for having left out the scheme.
         let expects_tls = [CA_FILE, CLIENT_CERT, SERVER_NAME].iter().any(|it| own(it).is_some());
         let uses_tls = has_scheme(Scheme::Https) || expects_tls && !has_scheme(Scheme::Http);
-        let from_file = |file: Setting| (file.source.clone(), Secret::File(file.path()));
+        let from_file = |file: Setting| (file.source.clone(), file.path().map(Secret::File));
         let from_text = |text: Setting| {
-            (text.source, Secret::Text(text.value.to_string_lossy().into_owned().into()))
+            (text.source, Ok(Secret::Text(text.value.to_string_lossy().into_owned().into())))
         };
         let takes_consul_token =
             variable(HTTP_TOKEN).is_none() && (uses_tls || is_consul_addr(addrs, variable));
@@ -271,7 +270,7 @@ impl ClientSettings {
     fn read_tls(&self) -> Result<Tls, String> {
         let mut tls = Tls::default();
         if let Some(file) = &self.ca_file {
-            tls = tls.with_ca_file(file.path()).map_err(|error| file.blame(&error))?;
+            tls = tls.with_ca_file(file.path()?).map_err(|error| file.blame(&error))?;
         }
         if let Some(name) = &self.server_name {
             let named = tls.with_server_name(&name.value.to_string_lossy());
@@ -280,7 +279,7 @@ impl ClientSettings {
         match (&self.client_cert, &self.client_key) {
             (None, None) => Ok(tls),
             (Some(cert), Some(key)) => tls
-                .with_client_certificate(cert.path(), key.path())
+                .with_client_certificate(cert.path()?, key.path()?)
                 .map_err(|error| format!("{} and {}: {error}", cert.source, key.source)),
             (Some(alone), None) | (None, Some(alone)) => Err(format!(
                 "{} alone is not enough: give both --client-cert and --client-key",
@@ -292,7 +291,7 @@ impl ClientSettings {
     fn read_token(&self) -> Result<Option<String>, String> {
         let Some((source, secret)) = &self.token else { return Ok(None) };
         // The file may be a pipe, so it is read once, and the text is checked.
-        let token = secret.text().and_then(|text| {
+        let token = secret.as_ref().map_err(String::clone)?.text().and_then(|text| {
             text.clone().map_or(Secret::None, Secret::Text).read_token()?;
             Ok(text.map(|text| text.as_str().to_owned()))
         });

@@ -10,17 +10,17 @@
 use std::collections::BTreeMap;
 use std::error::Error as _;
 use std::ffi::{OsStr, OsString};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use clap::builder::Resettable;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, Error, FromArgMatches as _, ValueHint};
 use kv_config::{
-    ConfigError, FileFlag, MemberFile, MemberKind, MemberQuery, Place, Problem, read_switch,
+    ConfigError, FileFlag, MemberFile, MemberKind, MemberQuery, Place, Problem, paths, read_switch,
 };
 use kv_terminal::program;
-use kv_terminal::text_file::{expand_home, unquoted};
+use kv_terminal::text_file::unquoted;
 
 use super::client::{ADDR, ClientSettings};
 use super::help::{self, brief, groups};
@@ -141,7 +141,8 @@ fn change_flags(
 /// The command line that reads no variables. `addr` is the default of the clients' `--http`.
 fn parser(addr: Option<&'static str>) -> Command {
     let with_addr = |flag: Arg| addr.into_iter().fold(flag, Arg::default_value);
-    in_any_case(change_flags(help::command(), |flag| flag.env(Resettable::Reset), &with_addr))
+    let all = change_flags(help::command(), |flag| flag.env(Resettable::Reset), &with_addr);
+    paths::expand_arguments(in_any_case(all))
 }
 
 /// The command line for `--help`, which groups the flags of servers and names the variables without their values.
@@ -176,8 +177,9 @@ fn load_file(
     all: &Command,
     server: &Command,
     select: impl Fn(&str) -> Option<OsString>,
-) -> Result<Option<MemberFile>, ConfigError> {
+) -> Result<Option<MemberFile>, ReadError> {
     let Some(path) = select("config") else { return Ok(None) };
+    let path = paths::expand(path.as_ref()).map_err(Error::from)?;
     let (kind, other) = match server.get_name() {
         "node" => (MemberKind::Node, "cell"),
         _ => (MemberKind::Server, "node"),
@@ -188,7 +190,7 @@ fn load_file(
     });
     let name = select("name").map(|name| name.to_string_lossy().into_owned());
     let query = MemberQuery::new(kind, name.as_deref(), &flags, &other_flags);
-    let Some(mut file) = kv_config::load_member(path.as_ref(), &query)? else { return Ok(None) };
+    let Some(mut file) = kv_config::load_member(&path, &query)? else { return Ok(None) };
     for (_, key, needed) in MEANT_FOR_OTHERS.into_iter().filter(|(reader, ..)| *reader == kind) {
         let is_on = |text: &str| !text.is_empty() && read_switch(text) != Some(false);
         let in_file = file.keys.iter().find(|key| key.flag == needed);
@@ -261,7 +263,7 @@ fn to_flag(server: &Command, flag: &Arg, value: &OsStr) -> Result<Option<OsStrin
         return Ok(is_on.then_some(word));
     }
     word.push("=");
-    word.push(if is_path(flag) { expand_home(value.as_ref()).into() } else { value.to_owned() });
+    word.push(value);
     let as_switch = |flag: Arg| flag.action(ArgAction::Set).value_parser(["on", "off"]);
     let server = match flag.get_action().takes_values() {
         true => server.clone(),
@@ -292,8 +294,16 @@ fn key_to_flags(
     // An empty value counts as none, as in a variable.
     for text in key.values.iter().filter(|text| !text.is_empty()) {
         // Relative paths in a file are relative to the file's folder.
-        let path = || folder.join(expand_home(text.as_ref())).into();
-        let value: OsString = if is_path(flag) { path() } else { text.into() };
+        let value: OsString = match is_path(flag).then(|| paths::expand_in(folder, text.as_ref())) {
+            Some(Ok(path)) => path.into(),
+            Some(Err(error)) => {
+                return Err(ConfigError {
+                    place: key.place.clone(),
+                    problem: Problem::Path(error),
+                });
+            }
+            None => text.into(),
+        };
         let word = to_flag(server, flag, &value).map_err(|error| {
             let fix = match (error.source(), error.get(ContextKind::ValidValue)) {
                 (Some(fix), _) => fix.to_string(),
@@ -313,11 +323,13 @@ fn key_to_flags(
 fn as_keys(server: &Command, all: &ArgMatches) -> Vec<FileFlag> {
     let key = |(flag, long): (&Arg, &str)| {
         let id = flag.get_id().as_str();
-        let text = |value: &OsStr| {
-            let path = std::path::absolute(value).ok().filter(|_| is_path(flag));
-            path.as_deref().map_or(value, Path::as_os_str).to_string_lossy().into_owned()
+        let text = |value: &OsStr| value.to_string_lossy().into_owned();
+        let absolute =
+            |path: &PathBuf| text(std::path::absolute(path).as_ref().unwrap_or(path).as_os_str());
+        let values = match is_path(flag) {
+            true => all.get_many(id)?.map(absolute).collect(),
+            false => all.get_raw(id)?.map(text).collect(),
         };
-        let values = all.get_raw(id)?.map(text).collect();
         // A node prints some settings itself, with their defaults.
         let is_printed = server.get_name() == "node" && kv_config::has_own_key(id);
         let is_key = is_given(all, flag) && !SELECTORS.contains(&long) && !is_printed;

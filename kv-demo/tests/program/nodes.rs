@@ -469,6 +469,31 @@ fn files_are_found_at_home() {
     assert!(told.contains("encrypts and decrypts") && told.contains("[::1]:7946"), "{told}");
 }
 
+/// Earlier releases took `--data-dir=~/data` literally, and so have left stores in directories named `~`.
+#[cfg(unix)]
+#[test]
+fn a_store_in_a_directory_named_tilde_is_not_abandoned() {
+    let dir = Dir::new("tilde");
+    let (home, literal) = (dir.path().join("home"), dir.path().join("~/data"));
+    std::fs::create_dir_all(&literal).unwrap();
+    std::fs::write(literal.join("store.redb"), "keys").unwrap();
+    dir.file("a.toml", "[defaults]\ndata_dir = \"~/data\"\n");
+    for command in ["node", "cell"] {
+        for (flag, variable) in
+            [("--data-dir=~/data", ""), ("--name=a", "~/data"), ("--config=a.toml", "")]
+        {
+            let mut program = binary();
+            program.args([command, flag, "--check"]).current_dir(dir.path());
+            let output =
+                program.env("HOME", &home).env("KV_DEMO_DATA_DIR", variable).output().unwrap();
+            let error = String::from_utf8(output.stderr).unwrap();
+            let names_both = error.contains("/home/data") && error.contains("/~/data");
+            assert!(!output.status.success() && names_both, "{command} {flag}: {error}");
+            assert_eq!(error.lines().count(), 1, "{error}");
+        }
+    }
+}
+
 #[cfg(target_os = "linux")]
 #[test]
 fn a_node_runs_on_when_its_output_is_full() {

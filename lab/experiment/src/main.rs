@@ -1,9 +1,11 @@
 //! The program `kv-lab`, which has only the experiments of `kv-demo`, and therefore builds much faster.
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 use std::{env, io};
 
-use clap::Parser;
+use clap::{CommandFactory as _, FromArgMatches as _, Parser};
+use kv_config::paths;
 use kv_lab::commands::{LabCommand, exit_code};
 use kv_terminal::exit::is_broken_pipe;
 use kv_terminal::terminal::{escape, tell};
@@ -19,11 +21,15 @@ struct Cli {
     command: LabCommand,
 }
 
+fn parse(arguments: impl Iterator<Item = impl Into<OsString> + Clone>) -> Result<Cli, clap::Error> {
+    Cli::from_arg_matches(&paths::expand_arguments(Cli::command()).try_get_matches_from(arguments)?)
+}
+
 fn main() -> ExitCode {
-    let Cli { command } = Cli::try_parse().unwrap_or_else(|error| {
+    let Cli { command } = parse(env::args_os()).unwrap_or_else(|error| {
         // The message may quote arguments, which may contain control characters.
         let escaped = env::args_os().map(|word| escape(&word.to_string_lossy()).into_owned());
-        Cli::try_parse_from(escaped).err().unwrap_or(error).exit()
+        parse(escaped).err().unwrap_or(error).exit()
     });
     if matches!(command, LabCommand::Child(_)) {
         let log = tracing_subscriber::fmt().with_writer(io::stderr);

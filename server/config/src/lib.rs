@@ -10,6 +10,7 @@
 //! | [`advertised`] | validation of an advertised address, for `--check` |
 //! | [`flag_values`] | parsers for lists, modes and election algorithms |
 //! | [`keys`], [`secret`] | key files, tokens, passwords |
+//! | [`paths`] | expansion of `~` in the paths that users give |
 //! | [`resolve`] | lookup of host and service names |
 //! | [`tag`], [`names`] | the tags of a member, and readable forms of names |
 //! | [`greeting`] | what a starting member tells its user about joining |
@@ -21,6 +22,7 @@ pub mod greeting;
 pub mod keys;
 pub mod names;
 mod node_file;
+pub mod paths;
 pub mod resolve;
 pub mod secret;
 pub mod server_options;

@@ -3,7 +3,7 @@
 
 use std::fs::File;
 use std::io::{self, BufRead, Read};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use encoding_rs_io::DecodeReaderBytesBuilder;
 use kv_basics::owner::name_owner;
@@ -35,8 +35,7 @@ pub enum TextError {
 /// A file larger than `len_max` bytes is refused before its contents are read.
 pub fn read(path: &Path, len_max: u64) -> Result<String, TextError> {
     let too_large = TextError::TooLarge { max: len_max };
-    let path = expand_home(path);
-    let file = File::open(&path).map_err(|error| name_owner(&path, error))?;
+    let file = File::open(path).map_err(|error| name_owner(path, error))?;
     let len = file.metadata()?.len();
     if len > len_max {
         return Err(too_large);
@@ -57,15 +56,6 @@ pub fn unquoted(value: &str) -> &str {
     let value = value.trim();
     let inner = |quote| value.strip_prefix(quote)?.strip_suffix(quote);
     inner('"').or_else(|| inner('\'')).unwrap_or(value).trim()
-}
-
-/// Replaces a leading `~` with the home folder. The shell does this for plain arguments only, not after
-/// `file:` or `=`, nor in files.
-#[must_use]
-pub fn expand_home(path: &Path) -> PathBuf {
-    let home = path.strip_prefix("~").ok().filter(|_| !path.exists());
-    let home = home.and_then(|rest| Some(std::env::home_dir()?.join(rest)));
-    home.unwrap_or_else(|| path.to_owned())
 }
 
 /// Decodes bytes that were already read, with the same result as [`read`].

@@ -367,3 +367,59 @@ fn the_servers_of_a_cell_are_listed_in_flags_a_variable_or_a_file() {
     }
     assert!(read_words(&["kv-demo", "node", "--cell", ""], &[]).is_err());
 }
+
+/// A path in the home directory, as a user writes it and as the program must read it. Nothing creates the file.
+fn path_at_home() -> (&'static str, PathBuf) {
+    ("~/no-file-of-kv-demo", std::env::home_dir().unwrap().join("no-file-of-kv-demo"))
+}
+
+/// Checks the path arguments of a command and of its subcommands, and returns their number.
+fn check_path_arguments(command: &Command) -> usize {
+    let (given, expected) = path_at_home();
+    let is_named_as_path = |flag: &Arg| {
+        let mut names = flag.get_value_names().into_iter().flatten();
+        names.any(|name| ["FILE", "DIR", "PATH"].iter().any(|word| name.contains(word)))
+    };
+    let flags = command.get_arguments().filter(|flag| is_path(flag) || is_named_as_path(flag));
+    let mut count = 0;
+    for flag in flags {
+        let alone = Arg::new("path").value_parser(flag.get_value_parser().clone());
+        let found = match Command::new("").arg(alone).try_get_matches_from(["", given]) {
+            Ok(parsed) => format!("{:?}", parsed.try_get_one::<PathBuf>("path")),
+            // This parser reads the file at once, and names the path at which the file is missing.
+            Err(error) => error.to_string(),
+        };
+        let name = format!("{} {}", command.get_name(), flag.get_id());
+        assert!(found.contains(expected.to_str().unwrap()), "{name}: {found}");
+        count += 1;
+    }
+    count + command.get_subcommands().map(check_path_arguments).sum::<usize>()
+}
+
+#[test]
+#[cfg(unix)]
+fn every_path_argument_of_every_command_expands_the_tilde() {
+    assert!(check_path_arguments(&parser(None)) > 50);
+}
+
+#[test]
+#[cfg(unix)]
+fn every_path_of_a_server_expands_the_tilde_in_its_variable_and_in_its_key() {
+    let ((given, expected), all) = (path_at_home(), parser(None));
+    for server in SERVERS.map(|name| all.find_subcommand(name).unwrap()) {
+        let nothing = server.clone().ignore_errors(true).get_matches_from([""]);
+        for (flag, long) in settings(server).filter(|(flag, _)| is_path(flag)) {
+            let place = Place { file: Some("/etc/cluster.toml".into()), line: None };
+            let key = FileFlag { flag: long.to_owned(), values: vec![given.to_owned()], place };
+            let variable = |name: &str| (name == variable_name(long)).then(|| given.into());
+            for words in [
+                missing_flags(server, &nothing, variable, &[]),
+                missing_flags(server, &nothing, |_| None, &[key]),
+            ] {
+                let words = [OsString::new()].into_iter().chain(words.unwrap());
+                let parsed = server.clone().ignore_errors(true).get_matches_from(words);
+                assert_eq!(parsed.get_one(flag.get_id().as_str()), Some(&expected), "{long}");
+            }
+        }
+    }
+}

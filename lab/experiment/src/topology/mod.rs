@@ -37,6 +37,7 @@ pub use graph::{Cut, Graph};
 pub(crate) use name::{GraphName, tell_apart};
 pub(crate) use plan::{NodePlan, Plan, Ports, host_of};
 pub(crate) use round_trips::{RoundTrips, RoundTripsError};
+pub use source::ParseSourceError;
 pub use source::Source;
 pub use source::SourceError;
 pub(crate) use write::{to_ini, to_toml};

@@ -4,6 +4,8 @@ use core::fmt;
 use core::str::FromStr;
 use std::path::PathBuf;
 
+use kv_config::paths::{self, PathError};
+
 use super::{EdgeListError, Graph, GraphError, Topology, UnknownTopology};
 
 /// Source of a graph: a topology rule for any size, or a file with a single graph.
@@ -95,15 +97,26 @@ impl fmt::Display for Source {
     }
 }
 
-impl FromStr for Source {
-    type Err = UnknownTopology;
+/// Reason why a text names no source of a graph.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ParseSourceError {
+    /// The text is neither a rule nor a path.
+    #[error(transparent)]
+    Topology(#[from] UnknownTopology),
+    /// The `~` of the path cannot be expanded.
+    #[error(transparent)]
+    Path(#[from] PathError),
+}
 
-    fn from_str(text: &str) -> Result<Self, UnknownTopology> {
+impl FromStr for Source {
+    type Err = ParseSourceError;
+
+    fn from_str(text: &str) -> Result<Self, ParseSourceError> {
         let text = text.trim_start();
         match text.strip_prefix("file:") {
-            Some("") => Err(UnknownTopology { given: text.to_owned() }),
-            Some(path) => Ok(Self::File(path.into())),
-            None => text.parse().map(Self::Rule),
+            Some("") => Err(UnknownTopology { given: text.to_owned() }.into()),
+            Some(path) => Ok(Self::File(paths::expand(path.as_ref())?)),
+            None => Ok(Self::Rule(text.parse()?)),
         }
     }
 }
@@ -120,6 +133,8 @@ mod tests {
         let file: Source = "file:a/b c.txt".parse().unwrap();
         assert_eq!(file, Source::File("a/b c.txt".into()));
         assert_eq!(file.to_string(), "file:a/b c.txt");
+        let at_home = std::env::home_dir().unwrap().join("a.txt");
+        assert_eq!("file:~/a.txt".parse(), Ok(Source::File(at_home)));
         // Lists may have spaces after their commas.
         assert_eq!(" ring".parse(), Ok(Source::Rule(Topology::Ring)));
         for bad in ["file:", "star", "random-regular:", "random-regular:x", ""] {

@@ -106,11 +106,11 @@ impl KeyFile {
             return Err(KeyFileError::StandardInput);
         }
         // For a symbolic link, the target is replaced, not the link.
-        let path = text_file::expand_home(path);
-        let target = fs::canonicalize(&path).ok().filter(|target| target.is_file());
+        let target = fs::canonicalize(path).ok().filter(|target| target.is_file());
         // A pipe has no such target, but can be read. If the path is simply wrong, the read reports that.
         let is_pipe = target.is_none();
-        let mut file = Self { path: target.unwrap_or(path), form: Form::Lines, is_pipe };
+        let mut file =
+            Self { path: target.unwrap_or_else(|| path.to_owned()), form: Form::Lines, is_pipe };
         let (text, metadata) = file.read()?;
         file.form = Form::of(&text);
         let ring = file.parse(&text)?;

@@ -10,6 +10,7 @@ use kv_terminal::text_file::TextError;
 use super::address::{ADDR_FORM, AddrFix};
 use super::seed::SEED_FORM;
 use super::{UnknownMode, UnknownPreset};
+use crate::paths::PathError;
 
 /// Error of a configuration file, to be fixed by the file's author. Reported before anything is started.
 #[derive(Debug, thiserror::Error)]
@@ -71,6 +72,9 @@ pub enum Problem {
     /// The file is too large, or not text.
     #[error("{0}")]
     NoText(TextError),
+    /// The `~` of a path cannot be expanded.
+    #[error("{0}")]
+    Path(PathError),
     /// The text is not valid INI.
     #[error("not an INI file: {reason}")]
     MalformedIni {

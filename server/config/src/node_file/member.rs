@@ -109,7 +109,7 @@ pub fn load_member(
     let Some(mut file) = read(path, query).map_err(|error| error.in_file(path))? else {
         return Ok(None);
     };
-    file.node = file.node.map(|node| located(node, path));
+    file.node = file.node.map(|node| located(node, path)).transpose()?;
     file.keys = in_file(file.keys, path);
     for warning in &mut file.warnings {
         *warning = format!("{}:{warning}", path.display());

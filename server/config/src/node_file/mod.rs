@@ -219,16 +219,18 @@ pub fn load(
         Format::Toml => member::parse_node(&text, name, flags),
     });
     let (node, keys) = read.map_err(|error| error.in_file(path))?;
-    Ok((located(node, path), in_file(keys, path)))
+    Ok((located(node, path)?, in_file(keys, path)))
 }
 
 /// Completes a node that was read from the file at `path`.
-fn located(mut node: NodeFile, path: &Path) -> NodeFile {
+fn located(mut node: NodeFile, path: &Path) -> Result<NodeFile, ConfigError> {
     // Relative paths in a file are relative to the file's folder, not to the working directory.
     if let (Some(keys), Some(folder)) = (&mut node.wire.encrypt_key_file, path.parent()) {
-        *keys = folder.join(text_file::expand_home(keys));
+        let refuse = |error| ConfigError { place: Place::default(), problem: Problem::Path(error) };
+        *keys =
+            crate::paths::expand_in(folder, keys).map_err(|error| refuse(error).in_file(path))?;
     }
-    tidy(node)
+    Ok(tidy(node))
 }
 
 fn read_text(path: &Path) -> Result<String, ConfigError> {

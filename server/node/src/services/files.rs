@@ -135,8 +135,7 @@ impl MergedFiles {
 impl DefinitionFolder {
     /// Reads the folder. Fails if any file is invalid, so that the node does not start.
     pub(super) fn open(path: &Path, may_run_commands: bool) -> Result<Self, FileError> {
-        let mut folder =
-            Self { path: text_file::expand_home(path), may_run_commands, ..Self::default() };
+        let mut folder = Self { path: path.to_owned(), may_run_commands, ..Self::default() };
         folder.files = folder.list()?;
         let read = folder.files.keys().map(|file| Ok((file.clone(), folder.read(file)?)));
         folder.contents = read.collect::<Result<_, FileError>>()?;

@@ -5,14 +5,14 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
-use kv_terminal::text_file::{self, TextError};
+use kv_terminal::text_file::TextError;
 use unicode_normalization::{IsNormalized, UnicodeNormalization as _, is_nfc_quick};
 
 use super::problem::EdgeListProblem;
 
 /// Reads the start of a file once more. `None` for a pipe, whose contents are gone, and whose second opening would block.
 fn read_again(path: &Path, len_max: u64) -> Option<Vec<u8>> {
-    let path = Some(text_file::expand_home(path)).filter(|path| path.is_file())?;
+    let path = Some(path).filter(|path| path.is_file())?;
     let mut bytes = Vec::new();
     File::open(path).ok()?.take(len_max).read_to_end(&mut bytes).ok()?;
     Some(bytes)
