@@ -73,7 +73,7 @@ impl Store {
             count_future_cleanups(after) - held.map_or(0, |_| count_future_cleanups(before));
         self.note_event(id, version, KeyEvent::Deleted);
         self.note_creation(id);
-        self.note_changed(id);
+        self.note_changed(id, held.is_none());
         id
     }
 
@@ -110,9 +110,12 @@ impl Store {
         dots
     }
 
-    fn note_changed(&mut self, id: RowId) {
+    fn note_changed(&mut self, id: RowId, is_new: bool) {
         if self.records_changes {
-            self.changed.push(id);
+            self.changed.insert(id);
+            if is_new {
+                self.created.insert(id);
+            }
         }
     }
 
@@ -219,8 +222,12 @@ impl Store {
         self.count_element(id, before, None, false);
         self.unschedule(id);
         self.table.for_each_writer(id, |writer| self.origins.remove_reference(writer));
+        // Keys that come and go while the disk is behind must leave nothing in memory. The disk still needs the version
+        // vector that covers their writes, or a restart would reuse those sequence numbers.
+        let needs_removal = self.records_changes && !self.created.remove(id);
+        self.is_cover_raised |= self.changed.remove(id);
         let dots = self.sorted_dots(id);
-        let key = self.table.key(id).filter(|_| self.records_changes);
+        let key = self.table.key(id).filter(|_| needs_removal);
         self.removed.extend(key.map(Bytes::copy_from_slice));
         self.table.remove(id);
         dots.into_iter().for_each(|dot| self.note_superseded(dot, id));
