@@ -152,6 +152,21 @@ def time_limit(context: Context) -> None:
         expect(loss in left.text and loss in a.log(), f"the report lacks {loss!r}:", left.text)
 
 
+def signal_with_loss(context: Context) -> None:
+    """After a signal, the exit code tells whether keys are lost that should have survived."""
+    a, b = start_pair(context, "--leave-timeout", "1s", *NO_DEATHS)
+    b.send_signal(signal.SIGSTOP)
+    expect(a.put("/kv/colour", "red").ok, "the write is refused")
+    expect(a.stop() == 3, "a leave that has run out of time hides its loss")
+    for name, folder, code in ("memory", None, 0), ("deleted", context.folder / "data", 3):
+        node = context.node(name, data_dir=folder)
+        node.wait_ready()
+        expect(node.put("/kv/colour", "red").ok, "the write is refused")
+        if folder:
+            shutil.rmtree(folder)
+        expect(node.stop() == code, f"the lone node {name} does not exit with {code}")
+
+
 def former_seed(context: Context) -> None:
     """A node and a server forget an address that has left the name in --join."""
     enter_namespaces(network=True, mount=True)
@@ -328,6 +343,7 @@ if __name__ == "__main__":
         stranger_with_saved_name,
         decommissioned_node_moves,
         time_limit,
+        signal_with_loss,
         former_seed,
         named_server_fails_early,
         vanished_cell_name,

@@ -28,7 +28,6 @@ fn at(ms: u64) -> Now {
 
 /// Has everything carried out that is under way.
 fn finish(now: Now, replica: &mut Replica) {
-    replica.store_mut().pause_bulk_writes(false);
     while replica.store().has_bulk_writes() {
         replica.tick(now);
     }
@@ -133,9 +132,11 @@ fn readers_and_later_writes_find_each_element_as_if_all_had_been_written_at_once
                 act(&mut same, now, quick.store_mut(), true);
                 act(&mut rng, now, slow.store_mut(), true);
             }
-            slow.store_mut().pause_bulk_writes(rng.happens(80));
+            // Most ticks write no element, so that later commands meet pending writes.
+            slow.store_mut().set_pace(usize::from(!rng.happens(80)));
             quick.tick(now);
             slow.tick(now);
+            slow.store_mut().set_pace(1);
             assert!(!quick.store().has_bulk_writes());
             assert_eq!(view(quick.store()), view(slow.store()), "seed {seed}, step {step}");
             for replica in [&quick, &slow] {
@@ -143,7 +144,12 @@ fn readers_and_later_writes_find_each_element_as_if_all_had_been_written_at_once
                 assert_eq!(view(store), listed(store), "seed {seed}, step {step}");
             }
         }
-        finish(at(ms), &mut slow);
+        if seed % 2 == 0 {
+            finish(at(ms), &mut slow);
+        } else {
+            slow.store_mut().finish_bulk_writes();
+            assert!(!slow.store().has_bulk_writes());
+        }
         assert_eq!(view(quick.store()), view(slow.store()), "seed {seed}");
         assert_eq!(quick.store().keys(), slow.store().keys(), "seed {seed}");
         for (kind, key) in

@@ -18,10 +18,11 @@ use crate::resp::Clients;
 /// The way in which a node has stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
-    /// The leave has run its course, or was aborted when it had nothing more to hand over.
+    /// The node has left, and its exit code has no loss to report.
     Left,
-    /// A second signal has made the node give up keys or messages that it had acknowledged.
-    AbortedWithLosses,
+    /// A stop by a signal has lost keys that should have survived, or a second signal has made the node give up keys or
+    /// messages that it had acknowledged.
+    WithLosses,
 }
 
 /// The limit and the progress of a node's leave.
@@ -30,6 +31,8 @@ pub(super) struct Leave {
     limit: Duration,
     step: Step,
     is_aborted: bool,
+    /// Whether a client has asked for the leave.
+    is_requested: bool,
     /// Whether a client has been sent the report.
     pub(super) has_replied: bool,
     /// Requests that wait for the report.
@@ -52,6 +55,7 @@ impl Leave {
             limit: limit.unwrap_or(LEAVE_LIMIT),
             step: Step::Staying,
             is_aborted: false,
+            is_requested: false,
             has_replied: false,
             replies: Vec::new(),
         }
@@ -80,8 +84,14 @@ impl Leave {
 
     /// Returns how the node has stopped.
     pub(super) fn ending(&self, node: &Node) -> Ending {
-        let has_losses = self.report(node).is_some_and(|report| report.has_losses());
-        if self.is_aborted && has_losses { Ending::AbortedWithLosses } else { Ending::Left }
+        let has_losses = self.report(node).is_some_and(|report| {
+            if self.is_aborted {
+                return report.has_losses();
+            }
+            // A client gets the report itself, and a failure would make a supervisor restart the node against its will.
+            !self.is_requested && report.handoff.may_lose_lasting_keys()
+        });
+        if has_losses { Ending::WithLosses } else { Ending::Left }
     }
 
     /// Returns the outcome of the leave, or `None` before the end of the drain.
@@ -101,6 +111,7 @@ impl Leave {
 
     /// Registers a request that gets the report when the node has left.
     pub(super) fn add_reply(&mut self, reply: oneshot::Sender<LeaveReport>) {
+        self.is_requested = true;
         self.replies.push(reply);
     }
 
@@ -177,20 +188,13 @@ pub(crate) struct LeaveReport {
 impl LeaveReport {
     /// Returns whether the node has given up keys or messages that it had acknowledged.
     pub(crate) const fn has_losses(&self) -> bool {
-        self.handoff.may_lose_keys()
-            || self.handoff.is_bulk_write_unfinished()
-            || self.unsent > 0
-            || !self.gossip.is_empty()
+        self.handoff.may_lose_keys() || self.unsent > 0 || !self.gossip.is_empty()
     }
 }
 
 impl fmt::Display for LeaveReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.handoff.fmt(f)?;
-        if self.handoff.is_bulk_write_unfinished() {
-            // The remaining steps may still fit into the announcement of the leave.
-            f.write_str("; a command on a large key may be partly applied, so check that key")?;
-        }
         let losses = [
             (self.unsent, "published message(s) that it had not sent yet"),
             (self.gossip.broadcasts, "broadcast(s) that a member may lack"),

@@ -34,7 +34,9 @@ pub(super) struct Client {
     pub(super) is_queued: bool,
     /// Number of the store change that must be synced to disk before the replies are sent.
     pub(super) awaited_change: Option<u64>,
-    /// The next command, if it has had to wait for the network. Nothing is read from the client until it has run.
+    /// Whether output was left when the client's latest commands began. A reply may have been sent in part then.
+    pub(super) has_earlier_output: bool,
+    /// The next command, if it has had to wait. Nothing is read from the client until it has run.
     pub(super) held_command: Option<Vec<Bytes>>,
     /// The held command still has to wait.
     pub(super) is_throttled: bool,
@@ -53,6 +55,7 @@ impl Client {
             has_hung_up: false,
             is_queued: false,
             awaited_change: None,
+            has_earlier_output: false,
             held_command: None,
             is_throttled: false,
             accounted_bytes: 0,

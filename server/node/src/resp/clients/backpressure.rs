@@ -2,6 +2,9 @@
 //!
 //! Only writes and `PUBLISH` wait, so other clients keep reading. TCP then slows a waiting client down, and the node
 //! holds no more than one command and one read buffer for it. A write does not wait for the backlog of `PUBLISH`.
+//!
+//! Writes wait in the same way while a commit awaits the last step of a bulk write. Their replies would have to wait for that
+//! commit anyway, and a stream of further bulk writes could put the commit off for ever.
 
 use bytes::Bytes;
 use rumormill::{Node, TrafficClass};
@@ -15,8 +18,16 @@ use super::Clients;
 /// Bytes of messages published in one turn, from which further messages wait for the next turn.
 const PUBLISHED_PER_TURN_MAX: usize = 1 << 20;
 
-/// Returns whether a command has to wait until the cluster has caught up.
-pub(super) fn must_wait(words: &[Bytes], node: &Node, shared: &SharedState) -> bool {
+/// Returns whether a command has to wait until the cluster has caught up, or until the store takes writes again.
+pub(super) fn must_wait(
+    words: &[Bytes],
+    node: &Node,
+    shared: &SharedState,
+    defers_writes: bool,
+) -> bool {
+    if defers_writes && may_write(words) {
+        return true;
+    }
     let are_messages_waiting =
         !shared.outbox.is_empty() || shared.published_len >= PUBLISHED_PER_TURN_MAX;
     if !node.is_congested() && !are_messages_waiting {
@@ -27,6 +38,11 @@ pub(super) fn must_wait(words: &[Bytes], node: &Node, shared: &SharedState) -> b
         Traffic::Writes => node.is_congested_for(TrafficClass::Writes),
         Traffic::Messages => true,
     }
+}
+
+/// Returns whether a command is a write, a script or `EXEC`.
+fn may_write(words: &[Bytes]) -> bool {
+    commands::traffic(words) != Traffic::None && !words[0].eq_ignore_ascii_case(b"publish")
 }
 
 impl Clients {
@@ -79,7 +95,8 @@ impl Clients {
         self.throttled.retain(|token| {
             let Some(client) = self.clients.get_mut(token) else { return false };
             let held = client.held_command.as_deref();
-            client.is_throttled = held.is_some_and(|words| must_wait(words, node, &self.shared));
+            client.is_throttled =
+                held.is_some_and(|words| must_wait(words, node, &self.shared, self.defers_writes));
             if !client.is_throttled && !core::mem::replace(&mut client.is_queued, true) {
                 resumed.push(*token);
             }

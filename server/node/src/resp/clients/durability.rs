@@ -9,8 +9,10 @@
 //! 4. In the turn in which the change is durable, the client gets its output and continues.
 
 use rumormill_mio::Ctl;
+use rumormill_redis::reply::Fault;
 
 use super::Clients;
+use crate::node::StoreFault;
 
 impl Clients {
     /// Returns whether a client has executed a write command in this turn. Call this between [`serve`](Self::serve) and
@@ -39,13 +41,22 @@ impl Clients {
         }
     }
 
-    /// Disconnects the clients that wait for a failing disk. Their writes may be lost, so the replies that report
-    /// success must never be sent.
-    pub(super) fn remove_unsynced(&mut self, ctl: &mut Ctl<'_>) {
-        let unsynced = self.clients.values().filter(|client| client.awaited_change.is_some());
-        let unsynced: Vec<_> = unsynced.map(|client| client.token).collect();
-        for token in unsynced {
-            self.remove(ctl, token);
+    /// Ends the sessions of the clients that wait for a failing disk. Their writes may be lost, so the replies that report
+    /// success must never be sent. The error `UNSURE` replaces all of those replies.
+    pub(super) fn fail_unsynced(&mut self, ctl: &mut Ctl<'_>, fault: StoreFault) {
+        for token in core::mem::take(&mut self.awaiting_disk) {
+            let Some(client) = self.clients.get_mut(&token) else { continue };
+            if client.has_earlier_output {
+                // The error could land in the middle of a reply. A broken connection also tells that the outcome is unknown.
+                self.remove(ctl, token);
+                continue;
+            }
+            let session = &mut client.session;
+            let withheld_len = session.unsent_len();
+            session.on_sent(withheld_len);
+            session.refuse(Fault::new("UNSURE", fault.unknown_outcome()));
+            (session.wait, session.is_blocked, client.awaited_change) = (None, false, None);
+            self.enqueue(token);
         }
     }
 }

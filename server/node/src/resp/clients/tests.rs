@@ -24,7 +24,8 @@ struct TestApp {
     /// Number of the last change for the disk. Each turn with a writer queues one change.
     queued: u64,
     saved: u64,
-    disk_error: Option<&'static str>,
+    disk_fault: Option<StoreFault>,
+    defers_writes: bool,
     is_loading: bool,
 }
 
@@ -46,7 +47,8 @@ impl App for TestApp {
             replica: &mut self.replica,
             now: Now { wall_ms, steady_ms },
             saved: self.saved,
-            disk_error: self.disk_error,
+            disk_fault: self.disk_fault,
+            defers_writes: self.defers_writes,
             is_leaving: false,
             is_loading: self.is_loading,
         };
@@ -78,7 +80,8 @@ impl Fixture {
             node,
             queued: 0,
             saved: 0,
-            disk_error: None,
+            disk_fault: None,
+            defers_writes: false,
             is_loading: false,
         };
         let options = NodeOptions::quick("a", "127.0.0.1:0").unwrap();
@@ -210,14 +213,32 @@ fn a_client_that_keeps_writing_gets_each_reply_when_its_change_is_durable() {
 }
 
 #[test]
-fn a_failing_disk_disconnects_only_the_clients_whose_writes_are_not_durable() {
+fn a_failing_disk_leaves_only_the_clients_unsure_whose_writes_are_not_durable() {
     let mut fixture = Fixture::new();
     let (mut early, mut late) = (fixture.connect(), fixture.connect());
     fixture.execute(&mut early, &["SET a 1"]);
-    fixture.execute(&mut late, &["SET b 1"]);
-    (fixture.app().saved, fixture.app().disk_error) = (1, Some("the disk fails"));
+    fixture.execute(&mut late, &["SET b 1", "GET b", "WAIT 1 0"]);
+    (fixture.app().saved, fixture.app().disk_fault) = (1, Some(StoreFault::FULL));
     fixture.expect(&mut early, "+OK");
-    fixture.expect(&mut late, "EOF");
+    fixture.expect(&mut late, &format!("-UNSURE {} EOF", StoreFault::FULL.unknown_outcome()));
+    fixture.execute(&mut early, &["SET c 1"]);
+    fixture.expect(&mut early, &format!("-MISCONF {}", StoreFault::FULL));
+    assert!(fixture.app().replica.store().get(b"c").is_none());
+}
+
+#[test]
+fn only_commands_that_may_write_wait_for_a_bulk_write() {
+    let mut fixture = Fixture::new();
+    fixture.app().defers_writes = true;
+    let (mut writer, mut reader) = (fixture.connect(), fixture.connect());
+    writer.write_all(b"SET a 1\r\n").unwrap();
+    fixture.run_until(|app| !app.clients.throttled.is_empty());
+    fixture.execute(&mut reader, &["GET a", "PUBLISH c m"]);
+    fixture.expect(&mut reader, "$-1 :0");
+    fixture.app().defers_writes = false;
+    fixture.run_until(|app| app.queued == 1);
+    fixture.sync();
+    fixture.expect(&mut writer, "+OK");
 }
 
 #[test]
