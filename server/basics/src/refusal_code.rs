@@ -25,7 +25,7 @@ pub enum RefusalCode {
     CertificateRequired,
     /// A cell's server cannot serve the request, but another server might.
     ServerUnable,
-    /// A cell's server has not learned whether the cell has applied the request.
+    /// A write has not been acknowledged, but may still take effect.
     OutcomeUnknown,
     /// A cell has not applied this copy of a request, and no longer knows the reply to an earlier copy.
     TicketUsedUp,

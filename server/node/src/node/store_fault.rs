@@ -21,7 +21,7 @@ pub(crate) enum StoreFault {
 }
 
 impl StoreFault {
-    pub(super) const FULL: Self = Self::Disk(HostFault::DiskFull);
+    pub(crate) const FULL: Self = Self::Disk(HostFault::DiskFull);
 
     /// Classifies an error that the writer thread reports.
     pub(super) const fn of(error: ErrorKind) -> Self {
@@ -33,11 +33,19 @@ impl StoreFault {
     }
 
     /// Returns one line with the fault, a colon, and the fix.
-    pub(super) const fn message(self) -> &'static str {
+    pub(crate) const fn message(self) -> &'static str {
         match self {
             Self::Disk(fault) => fault.words(),
             Self::Deleted => STORE_DELETED,
             Self::Overwritten => STORE_OVERWRITTEN,
         }
+    }
+
+    /// Returns one line for a client whose write has been applied, but has not become durable because of this fault.
+    pub(crate) fn unknown_outcome(self) -> String {
+        let fault = self.message().replace(", so writes are refused", "");
+        format!(
+            "the write is not durable, but may still take effect, so check the key before you repeat it; {fault}"
+        )
     }
 }

@@ -31,6 +31,7 @@ use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use kv_common::http_error::HttpError;
 use kv_common::query::QueryParams;
+use kv_common::refusal_code::RefusalCode;
 use serde_json::Value;
 
 use blocking::BlockingQueries;
@@ -125,7 +126,8 @@ fn unacknowledged(error: ChangeError) -> HttpError {
                 "the change is in effect, but the disk has not taken it ({why}), so a restart of the node may undo it: repair \
                  the disk, and repeat the request"
             ),
-        ),
+        )
+        .with_refusal_code(RefusalCode::OutcomeUnknown),
     }
 }
 
