@@ -24,6 +24,8 @@ use crate::segments::Segments;
 ///
 /// This covers the row, the entries in the hash index and in the writer's log, and the allocator's overhead.
 pub const KEY_OVERHEAD: usize = 88;
+/// Upper bound of that overhead, which a key with an expiry or a counter reaches.
+pub const KEY_OVERHEAD_MAX: usize = KEY_OVERHEAD + size_of::<Item>() + size_of::<CounterSlot>();
 
 /// The dots of an item, which identify its writes by writer and sequence number. Most items have one or two.
 pub(crate) type Dots = SmallVec<Dot, 2>;

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use kv_store::{
-    CollectionKind, Element, ElementUpdate, KEY_OVERHEAD, OriginId, SetOptions, Store,
-    check_element,
+    CollectionKind, Element, ElementUpdate, KEY_OVERHEAD, KEY_OVERHEAD_MAX, OriginId, SetOptions,
+    Store, check_element,
 };
 use rumormill_redis::data::{Change, Context, Dataset, KeyWrite, StoreKeys, Write};
 use rumormill_redis::reply::{Fault, Reply};
@@ -129,7 +129,7 @@ fn check_write(key: &Bytes, write: &KeyWrite, texts: &Dataset) -> Result<usize, 
         let element = Element { kind, key, name };
         check_element(&element, change).map_err(write_fault)?;
         let len = if let ElementUpdate::Put(value) = change { value.len() } else { 0 };
-        added_bytes += element.item_key().len() + len + KEY_OVERHEAD;
+        added_bytes += element.item_key().len() + len + KEY_OVERHEAD_MAX;
     }
     Ok(added_bytes)
 }

@@ -2,7 +2,7 @@
 //! to the store.
 
 use bytes::Bytes;
-use kv_store::{CollectionKind, Element, ElementUpdate, check_element};
+use kv_store::{CollectionKind, Element, ElementUpdate, KEY_OVERHEAD_MAX, check_element};
 use rumormill_redis::float;
 use rumormill_redis::reply::Reply;
 use rumormill_redis::request::AHEAD_WORDS;
@@ -64,6 +64,12 @@ fn add(
     // Validate first, so that an invalid element leaves the key unchanged.
     for (name, change) in &elements {
         check_element(&Element { kind, key, name }, *change).map_err(write_fault)?;
+    }
+    if elements.len() > 1 {
+        // The store must not fill up between two elements either.
+        let overhead = Element { kind, key, name: b"" }.item_key().len() + KEY_OVERHEAD_MAX;
+        let words_len: usize = words[2..].iter().map(Bytes::len).sum();
+        store.check_room(words_len + elements.len() * overhead).map_err(write_fault)?;
     }
     let (expiry, mut new) = (existing.and_then(|(_, end)| end), 0);
     for (name, change) in elements {

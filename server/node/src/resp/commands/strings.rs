@@ -1,7 +1,7 @@
 //! String commands, including counters.
 
 use bytes::Bytes;
-use kv_store::{SetOptions, WriteError};
+use kv_store::{KEY_OVERHEAD, SetOptions, WriteError};
 use rumormill_redis::expiry;
 use rumormill_redis::reply::{Fault, OK, Reply};
 use rumormill_redis::words::{NO_NUMBER, number};
@@ -82,6 +82,11 @@ pub(super) fn mset(words: &[Bytes], _: &mut Session, env: &mut CommandEnv<'_>) -
     // Validate first, so that an invalid pair leaves all keys unchanged.
     for [key, value] in pairs {
         kv_store::check(key, value).map_err(write_fault)?;
+    }
+    if pairs.len() > 1 {
+        // The store must not fill up between two pairs either.
+        let costs = pairs.iter().map(|[key, value]| key.len() + value.len() + KEY_OVERHEAD);
+        env.replica.store().check_room(costs.sum()).map_err(write_fault)?;
     }
     env.replica.store().prefetch(pairs.iter().map(|[key, _]| &key[..]));
     for [key, value] in pairs {

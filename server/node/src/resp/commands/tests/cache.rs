@@ -301,6 +301,34 @@ fn a_move_on_a_full_node_loses_no_data() {
 }
 
 #[test]
+fn a_write_that_does_not_fit_changes_nothing() {
+    let commands = [
+        "MSET a 1 b 2 c 3",
+        "HSET h a 1 b 2 c 3",
+        "HMSET h a 1 b 2 c 3",
+        "SADD s a b c",
+        "ZADD z 1 a 2 b 3 c",
+    ];
+    for command in commands {
+        let mut fixture = Fixture::new(None);
+        fixture.check(&[("HSET h f v", ":1"), ("EXPIRE h 100", ":1")]);
+        let own = fixture.replica.store().own().clone();
+        let (used, news) =
+            (fixture.replica.store().bytes(), fixture.replica.store_mut().news(0, 1_200));
+        let fits = (used..used + 4_000).step_by(10).any(|bytes_max| {
+            let limits = Limits { bytes_max, when_full: FullPolicy::Refuse };
+            let own = Origin { generation: 2, ..own.clone() };
+            fixture.replica = Replica::new(Store::new(own, limits, [7; 16]), [7; 16]);
+            news.iter().for_each(|news| fixture.replica.receive(fixture.now, news).unwrap());
+            let is_refused = fixture.send(command).starts_with("-OOM");
+            assert_eq!(fixture.replica.store().last_write() == 0, is_refused, "{command}");
+            !is_refused
+        });
+        assert!(fits, "{command}");
+    }
+}
+
+#[test]
 fn keys_that_have_expired_together_cause_no_eviction() {
     let mut fixtures = [small_cache("a", "allkeys-lru"), Fixture::named("b")];
     for number in 0..20_000 {
