@@ -107,13 +107,6 @@ write_deb() { # ARCH FOLDER FILE
     # must restart one after the other.
     printf '#!/bin/sh\nif [ -d /run/systemd/system ]; then systemctl daemon-reload || true; fi\n' \
         | tee "$root/DEBIAN/postinst" >"$root/DEBIAN/postrm"
-    # The next restart may be a reboot that nobody watches, so an upgrade says now what that start may refuse.
-    cat >>"$root/DEBIAN/postinst" <<'END'
-if [ "$1" = configure ] && dpkg --compare-versions "$2" lt-nl 0.2.0; then
-    echo "rumormill: ports beyond loopback now need a secret, and a node with a token asks local clients for it too."
-    echo "Before you restart a unit, read 'Upgrade a package' in /usr/share/doc/rumormill/docs/how-to/deploying.md."
-fi
-END
     # shellcheck disable=SC2016
     printf '#!/bin/sh\nif [ "$1" = remove ] && [ -d /run/systemd/system ]; then systemctl disable --now %s || true; fi\n' \
         "$units" >"$root/DEBIAN/prerm"

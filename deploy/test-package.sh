@@ -101,9 +101,6 @@ for part in Rumormill 'tokio ' 'ring ' 'Lua 5.1' 'standard library' musl; do gre
 for unit in $(dpkg --listfiles rumormill | grep '\.service$'); do
     test -x "$(sed -n 's/^ExecStart=\([^ ]*\).*/\1/p' "$unit")"
 done
-# Only an upgrade from a release with the old defaults gets a notice.
-/var/lib/dpkg/info/rumormill.postinst configure 0.1.9 | grep 'Upgrade a package'
-for previous in '' 0.2.0; do [ -z "$(/var/lib/dpkg/info/rumormill.postinst configure "$previous")" ]; done
 setpriv --reuid nobody --regid nogroup --clear-groups bash /tmp/user.sh
 apt-get purge -y rumormill
 find /usr /etc | sort | diff /tmp/before -

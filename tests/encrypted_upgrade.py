@@ -176,13 +176,12 @@ def start_open_cluster(context: Context) -> tuple[list[Node], Cell]:
     nodes = [Node(context.args.released, context.folder, f"n{it}", join=list(cell), serves_redis=False) for it in "123"]
     for number, member in enumerate([*cell, *nodes], 1):
         member.host, member.headers = f"192.0.2.{number}", {"X-Consul-Token": TOKEN}
+        member.env["KV_DEMO_INSECURE"] = "gossip,http,dns,loopback"
         run("ip", "address", "add", f"{member.host}/24", "dev", "lo")
     for server in cell:
         server.env["KV_DEMO_HTTP_TOKEN"] = TOKEN
     cell.start()
     for node in nodes:
-        # An empty variable counts as unset, and replaces the one that the harness would add.
-        node.env["KV_DEMO_IN_MEMORY"] = ""
         # Without a gossip key, a node passes a client's token only to the servers that this flag lists.
         node.flags += ["--cell", ",".join(server.http_address for server in cell)]
         node.start()
@@ -192,24 +191,8 @@ def start_open_cluster(context: Context) -> tuple[list[Node], Cell]:
     return nodes, cell
 
 
-def expect_refusal(member: Node, program: Path, *remedies: str) -> None:
-    """Restarts a member with this program, which must name the remedies, and exit without touching the member's files."""
-
-    def read_files() -> dict[Path, bytes]:
-        return {it: it.read_bytes() for it in member.data_dir.rglob("*") if it.is_file()} if member.data_dir else {}
-
-    if member.is_running:
-        expect(member.stop() == 0, f"{member.name} does not stop cleanly")
-    files, member.program = read_files(), program
-    member.start()
-    expect(member.wait() == 2, f"{member.name} is not refused")
-    log = member.log(latest_run=True)
-    expect(all(remedy in log for remedy in remedies), f"{member.name} does not name {remedies}:", log)
-    expect(read_files() == files, f"the refused start has changed the files of {member.name}")
-
-
 def open_cluster(context: Context) -> None:
-    """A cluster without a key is upgraded with two variables, and then encrypted in three rounds, as the guides say."""
+    """A cluster without a key is upgraded, and then encrypted in three rounds, as the guides say."""
     enter_namespaces(network=True)
     nodes, cell = start_open_cluster(context)
     members, routes = [*nodes, *cell], [(nodes[0], ""), (nodes[-1], ""), (cell["a"], "")]
@@ -222,7 +205,7 @@ def open_cluster(context: Context) -> None:
 
         def roll(*flags: str | Path, splits_cell: bool = False) -> None:
             for member in members:
-                expect(not member.is_running or member.stop() == 0, f"{member.name} does not stop cleanly")
+                expect(member.stop() == 0, f"{member.name} does not stop cleanly")
                 member.program = context.program
                 member.start(*flags)
                 if member in nodes:
@@ -237,14 +220,6 @@ def open_cluster(context: Context) -> None:
 
         wait_for_store_writes()
         wait_for_cell_writes()
-        # The operator skips the guide's step, and then follows only half of it.
-        expect_refusal(nodes[0], context.program, "KV_DEMO_INSECURE=", "KV_DEMO_IN_MEMORY=true")
-        for node in nodes:
-            node.env["KV_DEMO_IN_MEMORY"] = "true"
-        expect_refusal(nodes[0], context.program, "KV_DEMO_INSECURE=")
-        expect_refusal(cell["a"], context.program, "KV_DEMO_INSECURE=")
-        for member in members:
-            member.env["KV_DEMO_INSECURE"] = "gossip,http,dns,loopback"
         roll()
 
         keys = context.key_flags()

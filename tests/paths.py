@@ -257,7 +257,7 @@ def backbone_faults(context: Context) -> None:
     """On a backbone with released members, a node that stays up misses and repeats nothing while others die and return."""
     expect(context.args.released, "this scenario needs --from")
     _, nodes = make_network(context, BACKBONE, context.program)
-    # Two released members have the setting, so they survey the others and send each other subtrees of their own kind.
+    # Two released members have the setting, so subtrees pass between the releases.
     for number in 2, 7, 9:
         nodes[number - 1].program = context.args.released
     for node in nodes:

@@ -26,7 +26,7 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 WORK = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "regressions"
-# Each commit brings its own model of the network. Those of 0.1.9 and today behave alike.
+# Each commit brings its own model of the network. Those of the last release and of today behave alike.
 SIMULATION = Path("runtime-tokio/src/simulation")
 # For each unit, a figure is worse if it exceeds the old figure times the factor, plus the margin. An activity that gets
 # faster overtakes others more often, so overtaking counts only where it hardly ever happened.

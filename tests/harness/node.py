@@ -12,7 +12,7 @@ from .ports import free_ports
 from .process import Process
 from .redis_client import Redis
 
-# Tells a node to keep its store in memory. Releases before 0.2.0 reject the flag `--in-memory`, but only warn of this variable.
+# Tells a node to keep its store in memory.
 IN_MEMORY = {"KV_DEMO_IN_MEMORY": "true"}
 
 

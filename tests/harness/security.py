@@ -1,7 +1,7 @@
 """Whether the members that a test starts need secrets.
 
 Most tests are about something other than access, so importing the harness sets `KV_DEMO_INSECURE` for all child
-processes. Releases before 0.2.0 would reject the flag `--insecure`, but only warn of the variable.
+processes.
 """
 
 import os

@@ -31,7 +31,6 @@
 //! | 11, 12 | see `relay` |
 //! | 13 | see `session` |
 //! | 14 | see `bundle` |
-//! | 15 | reserved: release 0.1.3 uses this kind, and flag 4 of DATA, for its hubs |
 //!
 //! A node counts and drops a message of an unknown kind. Envelopes are sent only to members that advertise support (see
 //! [`tags`](super::tags)), so a memberlist peer never sees one. However, if such a peer sends a user message that

@@ -117,7 +117,6 @@ impl IncompleteStart {
             lines.push(format!("  {program} node --dev"));
         }
         lines.extend(self.suggest_command(program));
-        lines.extend(self.describe_upgrade());
         lines
     }
 
@@ -188,24 +187,6 @@ impl IncompleteStart {
         };
         let keygens = new_files.into_iter().map(|file| format!("  {program} keygen > {file}"));
         [heading].into_iter().chain(keygens).chain([format!("  {command}")]).collect()
-    }
-
-    /// Returns the line for operators who upgrade, unless 0.1.9 would have refused these settings too.
-    fn describe_upgrade(&self) -> Option<String> {
-        let storage = match self.settings.role {
-            Role::Node => " KV_DEMO_IN_MEMORY=true",
-            Role::Server if !self.settings.lacks_storage => "",
-            Role::Server | Role::Chat => return None,
-        };
-        let lacks_key = !self.settings.exposure.credentials.contains(&Credential::Key);
-        let was_refused = self.open_ports.iter().any(|open| open.waiver().is_none())
-            || lacks_key && self.settings.has_lan_seed(false);
-        (!was_refused).then(|| {
-            format!(
-                "To keep a member of a running cluster of 0.1.9 as it was, set instead: \
-                 KV_DEMO_INSECURE=gossip,http,dns,loopback{storage}"
-            )
-        })
     }
 }
 

@@ -68,7 +68,6 @@ fn an_open_port_is_refused_by_the_start_and_by_the_check_before_any_data_exists(
             let line = format!("{member} {flags} {check}");
             let text = misuse(&mut closed(&dir, &line));
             assert!(text.contains(remedy) && !dir.path().join("data").exists(), "{line}: {text}");
-            assert_eq!(text.contains("0.1.9"), waiver.is_some(), "{line}: {text}");
             if waiver.is_none() {
                 misuse(closed(&dir, &line).env("KV_DEMO_INSECURE", "gossip,http,dns,loopback"));
             }
@@ -108,7 +107,7 @@ fn a_refusal_names_everything_that_is_missing_and_its_commands_work() {
 
 #[test]
 fn a_member_of_a_cluster_is_led_neither_to_a_trial_nor_to_a_new_key() {
-    let dir = Dir::new("upgraded");
+    let dir = Dir::new("member");
     for (flags, offers_trial, offers_key) in
         [("", true, true), ("--data-dir data", false, true), ("--join 192.0.2.1", false, false)]
     {
@@ -116,10 +115,6 @@ fn a_member_of_a_cluster_is_led_neither_to_a_trial_nor_to_a_new_key() {
         assert_eq!(text.contains("--dev"), offers_trial, "{text}");
         assert_eq!(text.contains("keygen > keys"), offers_key, "{text}");
         assert_eq!(text.contains("--bind 127.0.0.1"), offers_key, "{text}");
-        let variables = text.trim_end().rsplit(": ").next().unwrap().split(' ');
-        let variables: Vec<_> = variables.map(|it| it.split_once('=').unwrap()).collect();
-        let mut upgraded = closed(&dir, &format!("node {flags} --check"));
-        assert!(upgraded.envs(variables).output().unwrap().status.success(), "{text}");
     }
 }
 

@@ -217,7 +217,7 @@ fn hash_host(host: &Host) -> u64 {
         hash.write(text.as_bytes());
         hash.write(&[0xff]);
     }
-    // The hash of a steady member must stay equal to the hash that release 0.1.9 computes.
+    // The hash of a steady member must stay equal to the hash that the previous release computes.
     if host.is_excluded {
         hash.write(&[0xfe]);
     }

@@ -305,7 +305,7 @@ impl Session {
         max_wait: Duration,
     ) -> Result<Option<u64>, ClientError> {
         let session = &self.0.0;
-        wait(session.acquire(key, mode, max_wait, &mut session.client.ticket()))
+        wait(session.acquire(key, mode, max_wait, &session.client.ticket()))
     }
 
     /// Releases a lock. Returns `false` if the session did not hold the lock.
@@ -315,7 +315,7 @@ impl Session {
     /// [`ClientError`]
     pub fn unlock(&self, key: &str) -> Result<bool, ClientError> {
         let session = &self.0.0;
-        wait(session.release(key, &mut session.client.ticket()))
+        wait(session.release(key, &session.client.ticket()))
     }
 
     /// Closes the session. Its locks are released at once, and pending calls of [`lock`](Self::lock) return

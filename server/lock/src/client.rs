@@ -261,7 +261,7 @@ impl Client {
     }
 
     /// Changes a key. With a ticket in the query, the change happens once even if the request is retried.
-    pub(crate) async fn change(
+    async fn change(
         &self,
         key: &str,
         query: &str,

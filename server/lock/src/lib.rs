@@ -18,8 +18,7 @@
 //! | handle outages, which are otherwise named on standard error after 2 s | [`Client::on_silence`] |
 //! | use the client without async | [`blocking`] |
 //!
-//! A lock is named by a key. Taking and releasing the lock keeps that key's value. A server of 0.1.9 cannot do that, so
-//! it grants exclusive locks only on keys without a value.
+//! A lock is named by a key. Taking and releasing the lock keeps that key's value.
 //!
 //! # Addresses of the servers
 //!
@@ -50,7 +49,6 @@ mod error;
 mod http;
 mod lease;
 mod lock;
-mod old_server;
 mod servers;
 mod session;
 mod text_file;

@@ -1,14 +1,12 @@
 //! Locks that are released when dropped, even while a call still waits for them.
 
 use core::time::Duration;
-use std::io::{self, Write as _};
 use std::sync::Arc;
 
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use crate::client::RETRY_PAUSE;
-use crate::old_server::UPGRADE_REQUIRED;
 use crate::session::{Mode, SessionState};
 use crate::tickets::Ticket;
 use crate::{ClientError, Session, Standing};
@@ -122,7 +120,7 @@ impl Session {
         let state = LockState::Requested(self.0.client.ticket());
         // From here on, dropping the lock releases what the cell may have granted.
         let mut lock = Lock { key_guard: Arc::new(key_guard), token: 0, state };
-        let token = match &mut lock.state {
+        let token = match &lock.state {
             LockState::Requested(ticket) => self.0.acquire(key, mode, max_wait, ticket).await?,
             LockState::Held | LockState::Released => None,
         };
@@ -170,7 +168,7 @@ impl Lock {
     /// Starts to release the lock. Retries for as long as the session lives.
     fn start_release(&mut self) -> Option<JoinHandle<()>> {
         let client = &self.key_guard.session.client;
-        let mut ticket = match core::mem::replace(&mut self.state, LockState::Released) {
+        let ticket = match core::mem::replace(&mut self.state, LockState::Released) {
             // A copy of the acquire request may still be under way. The next ticket number makes the servers reject it.
             LockState::Requested(mut ticket) => {
                 ticket.renew();
@@ -183,13 +181,8 @@ impl Lock {
         Some(self.key_guard.session.runtime.spawn(async move {
             let KeyGuard { session, key } = &*key_guard;
             while session.standing() != Standing::Expired {
-                match session.release(key, &mut ticket).await {
-                    Err(ClientError::Unanswered(_)) => {}
-                    // No caller gets this error, and other programs may be waiting for the lock.
-                    Err(ClientError::Refused { status: UPGRADE_REQUIRED, why }) => {
-                        return drop(writeln!(io::stderr(), "rumormill-lock: {why}"));
-                    }
-                    _ => return,
+                if !matches!(session.release(key, &ticket).await, Err(ClientError::Unanswered(_))) {
+                    return;
                 }
             }
         }))

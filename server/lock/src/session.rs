@@ -16,7 +16,6 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::client::{REQUEST_TIMEOUT, RETRY_PAUSE, TRIES, path};
 use crate::clock::{Moment, WAKE_CHECK_INTERVAL};
 use crate::lease::Lease;
-use crate::old_server::POLL_INTERVAL;
 use crate::tickets::Ticket;
 use crate::{Client, ClientError, Standing};
 
@@ -178,11 +177,10 @@ impl SessionState {
         key: &str,
         mode: Mode,
         max_wait: Duration,
-        ticket: &mut Ticket,
+        ticket: &Ticket,
     ) -> Result<Option<u64>, ClientError> {
         let began = Instant::now();
         let mode_name = if mode == Mode::Read { "read" } else { "keep" };
-        let mut may_be_queued = false;
         while self.standing() != Standing::Expired {
             let left = max_wait.saturating_sub(began.elapsed());
             let wait = if max_wait.is_zero() { String::new() } else { wait_query(left) };
@@ -192,29 +190,13 @@ impl SessionState {
             let request = self.client.request("PUT", &path(key, &query), "")?;
             let within = left.min(WAIT_PART_MAX) + REQUEST_TIMEOUT / TRIES;
             let reason = match self.client.servers.ask(&request, within).await {
-                Ok(reply) if reply.status == StatusCode::ACCEPTED => {
-                    may_be_queued = true;
-                    continue;
-                }
-                // A server of 0.1.9 refuses the mode. If the request has another fault, the next requests report it.
-                Ok(reply) if reply.status == StatusCode::BAD_REQUEST && mode == Mode::Write => {
-                    match self.try_lock_at_old_server(key, may_be_queued, ticket).await {
-                        Ok(None) if began.elapsed() < max_wait => {
-                            may_be_queued = false;
-                            sleep(POLL_INTERVAL).await;
-                            continue;
-                        }
-                        Err(ClientError::Unanswered(reason)) => reason,
-                        result => return result,
-                    }
-                }
+                Ok(reply) if reply.status == StatusCode::ACCEPTED => continue,
                 Ok(reply) => return Ok(reply.expect()?.token),
                 Err(failure) => failure.reason,
             };
             if began.elapsed() >= max_wait.saturating_add(REQUEST_TIMEOUT) {
                 return Err(ClientError::Unanswered(reason));
             }
-            may_be_queued = true;
             sleep(RETRY_PAUSE).await;
         }
         Err(ClientError::Expired)
@@ -222,16 +204,9 @@ impl SessionState {
 
     /// Releases a lock, or leaves its queue. The key keeps its value. Returns `false` if the session neither held nor
     /// awaited the lock.
-    pub(crate) async fn release(
-        &self,
-        key: &str,
-        ticket: &mut Ticket,
-    ) -> Result<bool, ClientError> {
+    pub(crate) async fn release(&self, key: &str, ticket: &Ticket) -> Result<bool, ClientError> {
         let query = format!("release={}&mode=keep&{}", self.id, ticket.query());
         let reply = self.client.ask("PUT", &path(key, &query), "", REQUEST_TIMEOUT).await?;
-        if reply.status == StatusCode::BAD_REQUEST {
-            return self.release_at_old_server(key, ticket).await;
-        }
         Ok(reply.expect()?.is_true())
     }
 }

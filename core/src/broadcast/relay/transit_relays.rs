@@ -1,7 +1,7 @@
 //! The members to which this node may send a *subtree*, so that they pass a piece on along the origin's
 //! [shortest-path tree](super::path_tree).
 //!
-//! A member without `follow_paths`, or with an earlier release, refuses a subtree together with its piece. Such a member answers
+//! A member without `follow_paths` refuses a subtree together with its piece. Such a member answers
 //! a survey with a pong, whereas a member that accepts subtrees answers with its distance vector.
 
 use alloc::collections::BTreeMap;

@@ -9,7 +9,6 @@ const CONGESTED: u8 = 2;
 const DEFERRED: u8 = 4;
 const CATCHING_UP: u8 = 8;
 const SKIPPED: u8 = 16;
-// Flag 32 is reserved, because release 0.1.9 sets it in every ack.
 const STALE_TREE: u8 = 64;
 
 /// The answer to a piece or to a poll.

@@ -1,7 +1,6 @@
-//! A lock never erases the value of its key, not even at a server of 0.1.9.
+//! A lock never erases the value of its key.
 
 use std::net::SocketAddr;
-use std::sync::mpsc;
 use std::time::Duration;
 
 use rumormill_lock::blocking::{Client, Mode};
@@ -18,22 +17,16 @@ fn start_cell(dir: &Dir) -> Cell {
     cell
 }
 
-/// Returns a client of a strict proxy in front of `server`. The proxy requires the length of each `PUT`, refuses the
-/// mode `keep` as a server of 0.1.9 does, and reports each such refusal on the returned channel.
-fn client_of_old_server(server: SocketAddr) -> (Client, mpsc::Receiver<()>) {
-    let (on_refusal, refusals) = mpsc::channel();
-    let refuse = |status| format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\n\r\n");
+/// Returns a client of a strict proxy in front of `server`, which requires the length of each `PUT`.
+fn client_behind_proxy(server: SocketAddr) -> Client {
     let proxy = start_relay(move |request| {
         Some(if request.starts_with("PUT") && !request.contains("content-length: ") {
-            refuse("411 Length Required")
-        } else if request.contains("mode=keep") {
-            let _ = on_refusal.send(());
-            refuse("400 Bad Request")
+            "HTTP/1.1 411 Length Required\r\ncontent-length: 0\r\n\r\n".to_owned()
         } else {
             exchange(&mut connect(server), request)
         })
     });
-    (Client::new([proxy.to_string()]), refusals)
+    Client::new([proxy.to_string()])
 }
 
 #[test]
@@ -63,33 +56,10 @@ fn a_key_keeps_its_value_and_flags_through_locks_and_releases() {
 }
 
 #[test]
-fn an_old_server_locks_only_keys_without_a_value() {
-    let dir = Dir::new("lock-old-server");
+fn a_lock_passes_a_proxy_that_requires_the_length_of_an_empty_body() {
+    let dir = Dir::new("lock-strict-proxy");
     let cell = start_cell(&dir);
-    let (client, refusals) = client_of_old_server(cell.http);
-    let [holder, waiter] = ["holder", "waiter"].map(|name| client.open_session(name, TTL).unwrap());
-    let error = holder.lock("setting", Mode::Write, TIMEOUT).unwrap_err();
-    assert!(error.to_string().contains("upgrade"), "{error}");
-    assert!(holder.lock("setting", Mode::Read, TIMEOUT).unwrap().is_some());
+    let holder = client_behind_proxy(cell.http).open_session("holder", TTL).unwrap();
+    assert!(holder.lock("setting", Mode::Write, Duration::ZERO).unwrap().is_some());
     assert!(holder.unlock("setting").unwrap());
-    assert_eq!(client.get("setting").unwrap().unwrap(), "old");
-
-    // The first lock creates the key, and the second lock finds it empty.
-    let first = waiter.lock("job", Mode::Write, Duration::ZERO).unwrap().unwrap();
-    assert_eq!(holder.lock("job", Mode::Write, Duration::ZERO).unwrap(), None);
-    assert!(waiter.unlock("job").unwrap());
-    let second = holder.lock("job", Mode::Write, TIMEOUT).unwrap().unwrap();
-    assert!(second > first && client.is_held("job", second).unwrap());
-
-    // The holder stores a value while another session waits.
-    refusals.try_iter().for_each(drop);
-    std::thread::scope(|scope| {
-        let waiting = scope.spawn(|| waiter.lock("job", Mode::Write, TIMEOUT));
-        (0..2).for_each(|_| refusals.recv_timeout(TIMEOUT).unwrap());
-        client.put("job", "result").unwrap();
-        assert!(holder.unlock("job").unwrap_err().to_string().contains("upgrade"));
-        holder.close();
-        assert!(waiting.join().unwrap().unwrap_err().to_string().contains("upgrade"));
-    });
-    assert_eq!(client.get("job").unwrap().unwrap(), "result");
 }

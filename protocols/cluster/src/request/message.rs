@@ -17,8 +17,7 @@ use crate::id::RequestId;
 /// Prefix of each message. Earlier releases let applications use this channel, so messages without the prefix are still
 /// delivered to the application.
 const MAGIC: &[u8] = b"\xffreq";
-/// Start of an inquiry. Release 0.1.9 knows an inquiry only in this form, which looks like the
-/// refusal of a request that nobody has made.
+/// Start of an inquiry. It looks like the refusal of a request that nobody has made, so the decoder must test for it first.
 const INQUIRY: &[u8] = &[2, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff];
 /// Bytes that precede the payload of a request.
 pub(super) const REQUEST_OVERHEAD: usize = MAGIC.len() + 15;

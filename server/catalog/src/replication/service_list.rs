@@ -25,7 +25,7 @@ pub(super) const LIST_LEN_MAX: usize = 2 * SERVICES_LEN_MAX;
 const ENTRY_OVERHEAD_LEN: usize = 64;
 /// Prefix of the id of the entry that holds the boot epoch of a list's owner. No id of a service has a control character.
 ///
-/// The entry is a tombstone, because release 0.1.9 reads it only in that form.
+/// The entry is a tombstone, because the previous release reads it only in that form.
 const BOOT_EPOCH_PREFIX: &str = "\rboot ";
 
 /// Entry of a service.

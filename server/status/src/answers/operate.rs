@@ -65,7 +65,7 @@ pub struct KeysView {
     /// Fingerprints of all keys, the primary key's first.
     pub keys: Vec<String>,
     /// Paths of the files on the member's machine that may have its keys. A client that can read one of them can prove
-    /// that it has a current key. Only `GET /keys` lists them, and release 0.1.9 does not.
+    /// that it has a current key. Only `GET /keys` lists them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub files: Vec<String>,
 }
