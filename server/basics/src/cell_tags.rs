@@ -26,7 +26,7 @@ pub const DAMAGE: &str = "coord-damage";
 /// Tag with the address of a server's HTTP API. The address begins with `https://` if the server has TLS.
 pub const HTTP: &str = "coord-http";
 /// Tag of a server whose HTTP port also accepts connections that are encrypted with the gossip key. A server with TLS
-/// or without keys lacks the tag, and so do servers of 0.1.9.
+/// or without keys lacks the tag.
 pub const NOISE: &str = "coord-noise";
 /// Tag with the address of a server's Redis port.
 pub const REDIS: &str = "coord-redis";

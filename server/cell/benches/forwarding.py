@@ -2,7 +2,7 @@
 """Measures requests through a node to a cell, beside another release of the program.
 
 Each program runs a node and a cell of one server, which share a gossip key. The node encrypts its requests even on
-loopback, whereas a node of 0.1.9 forwards them in clear. The programs take turns, and each ratio is the median of the
+loopback. The programs take turns, and each ratio is the median of the
 rounds' ratios, because other work on the machine comes and goes. Needs Go, and takes about 100 s.
 """
 

@@ -294,8 +294,6 @@ impl KeyWrite {
             return Err(HttpError::bad_request(why));
         }
         let timeout = params.duration("wait-in-line")?.map(|timeout| timeout.min(WAIT_MAX));
-        // This is a mode instead of a parameter of its own, because servers of 0.1.9 refuse an unknown mode. They would
-        // ignore an unknown parameter, and erase the value.
         let mode = params.text("mode")?;
         let keeps_value = mode.as_deref() == Some("keep");
         if keeps_value && (!value.is_empty() || params.has("flags")) {

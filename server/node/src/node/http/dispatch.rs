@@ -57,7 +57,7 @@ pub(super) async fn dispatch(State(state): State<HttpState>, request: Request) -
     if permit.caller.name().is_some() {
         head.extensions.insert(Trusted);
     }
-    // Forwarded writes are checked too, because a cell of release 0.1.9 would ignore their conditions.
+    // Forwarded writes are checked too, so that the refusal does not depend on a reachable cell.
     if (route.is_change() || !head.method.is_safe())
         && let Err(refusal) = refuse_conditional_write(&head.headers)
     {

@@ -181,7 +181,7 @@ pub(super) async fn leave(
     leave_and_report(&state, &permit, false).await
 }
 
-/// Leaves without counting on the disk. This is no parameter of `/leave`, because release 0.1.9 calls this route.
+/// Leaves without counting on the disk.
 pub(super) async fn decommission(
     State(state): State<HttpState>,
     Operator(permit): Operator,
