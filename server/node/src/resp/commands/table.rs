@@ -115,11 +115,11 @@ pub(super) static TABLE: LazyLock<Commands<Handler>> = LazyLock::new(|| {
 /// Commands of `rumormill_redis` that a node supports: reads, plain overwrites, and writes that merge.
 #[rustfmt::skip]
 const DATA: &[&str] = &[
-    "bitcount", "bitfield_ro", "bitop", "bitpos", "copy", "getbit", "getrange", "lcs", "rename", "substr",
+    "bitcount", "bitfield_ro", "bitpos", "copy", "getbit", "getrange", "lcs", "rename", "substr",
     "hdel", "hexists", "hget", "hgetall", "hincrby", "hkeys", "hlen", "hmget", "hmset", "hrandfield", "hscan", "hstrlen",
     "hvals",
     "scard", "sdiff", "sdiffstore", "sinter", "sintercard", "sinterstore", "sismember", "smembers",
-    "smismember", "smove", "srandmember", "srem", "sscan", "sunion", "sunionstore",
+    "smismember", "srandmember", "srem", "sscan", "sunion", "sunionstore",
     "zcard", "zcount", "zdiff", "zdiffstore", "zincrby", "zinter", "zintercard", "zinterstore", "zlexcount",
     "zmscore", "zrandmember", "zrange", "zrangebylex", "zrangebyscore", "zrank", "zrem",
     "zremrangebylex", "zremrangebyrank", "zremrangebyscore", "zrevrange", "zrevrangebylex", "zrevrangebyscore",
@@ -135,9 +135,9 @@ const CACHE_DATA: &[&str] = &[
     // Both nodes may find that the condition holds.
     "hsetnx", "msetnx", "renamenx", "setnx",
     // Each node writes the whole new value, so one of the two changes is lost.
-    "append", "bitfield", "hincrbyfloat", "incrbyfloat", "setbit", "setrange",
-    // Both nodes may return the same element.
-    "spop", "zmpop", "zpopmax", "zpopmin",
+    "append", "bitfield", "bitop", "hincrbyfloat", "incrbyfloat", "setbit", "setrange",
+    // Both nodes may take the same element.
+    "smove", "spop", "zmpop", "zpopmax", "zpopmin",
 ];
 
 #[cfg(test)]

@@ -115,7 +115,6 @@ fn values_are_set_read_and_deleted() {
         ("GET a", "$-1"),
         ("set a 'b c'", "+OK"),
         ("GET a", "$3 b c"),
-        ("SET a d GET", "$3 b c"),
         ("SET a e", "+OK"),
         ("MSET b 1 c 2", "+OK"),
         ("MSET b 1 c", "-ERR wrong number of arguments for 'mset' command"),
@@ -261,6 +260,9 @@ const CACHE_ONLY_CALLS: &[&str] = &[
     "EVAL x 0", "EVAL_RO x 0", "EVALSHA x 0", "EVALSHA_RO x 0", "SCRIPT EXISTS x", "SCRIPT FLUSH", "SCRIPT LOAD x",
     "APPEND a x", "SETRANGE a 0 x", "SETBIT a 0 1", "BITFIELD a SET u1 0 1", "INCRBYFLOAT a 1", "HINCRBYFLOAT a f 1",
     "GETDEL a", "GETSET a 1", "SPOP a", "ZPOPMIN a", "ZPOPMAX a", "ZMPOP 1 a MIN",
+    "SET a 1 GET", "SET a 1 EX 5 get", "SMOVE a b m", "BITOP OR a a b",
+    "ZADD a NX 1 m", "ZADD a xx 1 m", "ZADD a GT 1 m", "ZADD a LT 1 m", "ZADD a CH INCR GT 1 m",
+    "GEOADD a NX 1 1 m", "GEOADD a CH XX 1 1 m",
 ];
 
 #[test]
@@ -286,7 +288,15 @@ fn no_other_command_needs_cache_mode() {
         let is_listed = |line: &&str| format!("{line} ").starts_with(&start);
         assert!(CACHE_ONLY_CALLS.iter().any(is_listed), "{start}");
     }
-    Fixture::new(None).check(&[("BITFIELD_RO a GET u1 0", "*1 :0"), ("SET a 1 GET", "$-1")]);
+    Fixture::new(None).check(&[
+        ("BITFIELD_RO a GET u1 0", "*1 :0"),
+        ("SET GET NX", "+OK"),
+        ("RENAME GET a", "+OK"),
+        ("ZADD NX 1 XX 2 GT", ":2"),
+        ("ZADD NX CH 3 LT", ":1"),
+        ("ZADD NX INCR 1 LT", "$1 4"),
+        ("GEOADD XX CH 1 1 NX", ":1"),
+    ]);
 }
 
 #[test]

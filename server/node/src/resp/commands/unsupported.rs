@@ -55,11 +55,27 @@ pub(super) fn reject_cache_only(
     if matches!(command.run, Handler::Cache(_)) {
         return Err(needs_cache(&command.name.replace('|', " ").to_ascii_uppercase(), node));
     }
-    let mut options = words.iter().skip(3).filter(|_| command.name == "set");
-    let is_condition =
-        |word: &Bytes| [b"NX", b"XX"].iter().any(|it| word.eq_ignore_ascii_case(*it));
-    match options.find(|word| is_condition(word)) {
-        Some(condition) => Err(needs_cache(&format!("SET {}", option(condition)), node)),
+    match find_cache_option(command.name, words) {
+        Some(word) => {
+            let name = command.name.to_ascii_uppercase();
+            Err(needs_cache(&format!("{name} {}", option(word)), node))
+        }
         None => Ok(()),
+    }
+}
+
+/// Returns the first option that makes a command's effect or reply depend on the local replica.
+fn find_cache_option<'a>(command: &str, words: &'a [Bytes]) -> Option<&'a Bytes> {
+    let is_among = |word: &Bytes, names: &[&str]| {
+        names.iter().any(|name| word.eq_ignore_ascii_case(name.as_bytes()))
+    };
+    match command {
+        "set" => words.iter().skip(3).find(|word| is_among(word, &["NX", "XX", "GET"])),
+        // The options end at the first number. Later words are data, and a member may well be called `NX`.
+        "zadd" | "geoadd" => {
+            let first = words.iter().skip(2).find(|word| !is_among(word, &["CH", "INCR"]));
+            first.filter(|word| is_among(word, &["NX", "XX", "GT", "LT"]))
+        }
+        _ => None,
     }
 }

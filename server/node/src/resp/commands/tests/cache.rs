@@ -33,12 +33,14 @@ fn a_cache_pops_and_replaces_what_its_own_replica_holds() {
     Fixture::cache().check(&[
         ("GETSET a 1", "$-1"),
         ("GETSET a 2", "$1 1"),
-        ("GETDEL a", "$1 2"),
+        ("SET a 3 GET", "$1 2"),
+        ("GETDEL a", "$1 3"),
         ("EXISTS a", ":0"),
         ("SADD s m", ":1"),
         ("GETSET s 1", wrong_type),
         ("GETDEL s", wrong_type),
-        ("SPOP s", "$1 m"),
+        ("SMOVE s t m", ":1"),
+        ("SPOP t", "$1 m"),
         ("ZADD z 1 a 2 b 3 c", ":3"),
         ("ZPOPMIN z", "*2 $1 a $1 1"),
         ("ZPOPMAX z", "*2 $1 c $1 3"),
@@ -288,6 +290,7 @@ fn writes_are_rejected_when_no_key_can_be_evicted() {
 fn a_move_on_a_full_node_loses_no_data() {
     let value = "x".repeat(50_000);
     let mut refusing = Fixture::named("b");
+    refusing.shared.is_cache = true;
     let limits = Limits { bytes_max: MAX, when_full: FullPolicy::Refuse };
     let store = Store::new(refusing.replica.store().own().clone(), limits, [7; 16]);
     refusing.replica = Replica::new(store, [7; 16]);
