@@ -20,6 +20,12 @@ pub const ELECTION: &str = "election";
 /// Tag of a voter that waits for the other voters, because its stored vote may be outdated.
 pub const RECOVERING: &str = "election-recovering";
 
+/// Bit that a node adds to its highest delegate version if it is no cache. Nodes of release 0.2.0 never set it.
+///
+/// A tag would take room from the user's tags, and would show in their handlers, DNS records and Consul's node metadata. Like a
+/// tag, the version bytes are part of each announcement of a member, so whoever lists the node knows the bit.
+pub const NO_CACHE_BIT: u8 = 0x80;
+
 /// The tags by which Rumormill's own parts find each other. The status page has the same list, in `cards.js`.
 const INTERNAL_TAGS: [&str; 19] = [
     CHAT,
