@@ -1,5 +1,6 @@
 //! The Redis port, as bytes on its connections.
 
+mod caches;
 mod limits;
 
 use std::io::{ErrorKind, Read as _};

@@ -90,6 +90,12 @@ pub fn is_node(member: &Member<'_>) -> bool {
     member.takes_envelopes() && OTHERS.iter().all(|tag| member.tag(tag).is_none())
 }
 
+/// Whether a member announces that it is a node, but no cache. Caches must not evict the keys of such a node.
+#[must_use]
+pub fn is_node_but_no_cache(member: &Member<'_>) -> bool {
+    member.versions.delegate()[1] & NO_CACHE_BIT != 0 && is_node(member)
+}
+
 /// Groups the servers among the members by cell. More than one cell is a split brain: two were founded by
 /// accident. Lost cells that were replaced by `kv-demo cell recover` are left out.
 #[must_use]
