@@ -22,6 +22,9 @@ pub(crate) struct BackupArgs {
     /// File to write, in the format of a node's store.redb; `-` for standard output
     #[arg(value_name = "FILE|-")]
     file: PathBuf,
+    /// Save the store even if the node is not ready or may be cut off. That store may lack the latest writes
+    #[arg(long)]
+    stale: bool,
     /// Address of the node's HTTP API
     #[arg(long, value_name = "HOST:PORT", value_parser = values::http_addr, default_value = HTTP_DEFAULT)]
     http: SeedAddr,
@@ -37,7 +40,8 @@ impl BackupArgs {
         }
         kv_terminal::signals::clean_up_on_signal()?;
         let progress = notify_if_slow("the node is copying its store".to_owned());
-        let mut download = NodeClient::with_timeout(self.http.clone(), TIMEOUT).backup()?;
+        let mut download =
+            NodeClient::with_timeout(self.http.clone(), TIMEOUT).backup(self.stale)?;
         drop(progress);
         let is_json = self.format == MembersFormat::Json;
         Ok(backup::save_download(&mut download, &self.file, is_json, &mut io::stdout().lock())?)

@@ -116,6 +116,29 @@ fn a_node_without_a_disk_names_the_flag() {
 }
 
 #[test]
+fn a_node_that_may_be_cut_off_gives_only_a_stale_backup() {
+    let dir = Dir::new("backup-stale");
+    let node = start_node(&dir, "a");
+    let mut other = Node::start(&dir, "b", &["--join", &node.join()]);
+    node.wait_live(2);
+    wait_for("the node is ready", || (node.get("/readyz?connected").0 == 200).then_some(()));
+    other.kill();
+    wait_for("the node is alone", || (node.get("/readyz?connected").0 == 503).then_some(()));
+
+    let file = dir.file("nightly.redb", "a better backup");
+    let error = refusal(command("backup", node.http).arg(&file));
+    assert!(error.contains("--stale") && error.contains("losing b"), "{error}");
+    assert_eq!(fs::read(&file).unwrap(), b"a better backup");
+    assert_eq!(node.get("/backup?stale=false").0, 503);
+
+    assert!(command("backup --stale", node.http).arg(&file).output().unwrap().status.success());
+    assert_ne!(fs::read(&file).unwrap(), b"a better backup");
+
+    assert!(command("forget b", node.http).output().unwrap().status.success());
+    assert_eq!(node.get_bytes("/backup").0, 200);
+}
+
+#[test]
 fn a_download_that_is_cut_off_fails_and_keeps_the_previous_backup() {
     let dir = Dir::new("backup-cut-off");
     let file = dir.file("backup.redb", "previous");

@@ -1,5 +1,8 @@
 //! `GET /backup`: a consistent copy of the store, in the format of `store.redb`.
 //!
+//! A node that is not ready, or that may be cut off, can lack acknowledged writes. Its copy would replace a better backup, so
+//! such a node gives a copy only with `?stale`.
+//!
 //! The response has a `Content-Length`, so that every HTTP client notices a download that was cut off.
 
 use std::fs::File;
@@ -7,28 +10,35 @@ use std::io::{self, Read as _};
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use axum::body::{Body, Bytes, HttpBody};
-use axum::extract::State;
+use axum::extract::{RawQuery, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use hyper::body::Frame;
 use kv_common::http_error::HttpError;
+use kv_common::query::QueryParams;
 use kv_status::answers::DISK_TIMEOUT;
 use rumormill_mio::Handle;
 use tokio::sync::{Semaphore, mpsc, oneshot};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::guard::ReadAccess;
 use super::revocable_body::until_revoked;
-use super::state::{read_store, send_command};
+use super::state::{read_node, read_store, send_command};
 use crate::node::command::Command;
 use crate::node::store_service::StoreService;
 
-pub(super) const HELP: &str = "GET /backup            a copy of the store, for store.redb\n";
+pub(super) const HELP: &str = "GET /backup            a copy of the store, for store.redb\n\
+     GET /backup?stale      also while /readyz?connected fails\n";
 
 /// Bytes that are read from the copy at a time.
 const CHUNK_LEN: u64 = 256 << 10;
+/// Time for which a request waits for the node to become ready. A starting node fetches the catalog just after its keys.
+const READY_TIMEOUT: Duration = Duration::from_secs(3);
+/// Pause between two checks of the node's readiness.
+const READY_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Allows one copy at a time, because each copy checks the free disk space before it begins.
 static COPY_PERMIT: Semaphore = Semaphore::const_new(1);
@@ -38,7 +48,10 @@ static COPIED_PARTS: AtomicU64 = AtomicU64::new(0);
 pub(super) async fn backup(
     State(handle): State<Handle<Command>>,
     ReadAccess(permit): ReadAccess,
+    RawQuery(query): RawQuery,
 ) -> Result<Response, HttpError> {
+    let accepts_stale =
+        QueryParams::pick(query.as_deref(), &["stale"]).boolean("stale")? == Some(true);
     let failed = |why: &dyn core::fmt::Display| {
         let why = format!("this node cannot copy its store ({why}): back up another node");
         HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why)
@@ -47,6 +60,9 @@ pub(super) async fn backup(
     if !read_store(&handle, StoreService::has_disk).await? {
         let why = "this node keeps its store in memory only: back up a node that has a --data-dir";
         return Err(HttpError::new(StatusCode::CONFLICT, why));
+    }
+    if !accepts_stale {
+        await_connected(&handle).await?;
     }
     permit.record_change(None);
     let hangs = || failed(&"its disk hangs");
@@ -79,6 +95,25 @@ pub(super) async fn backup(
         (header::CONTENT_LENGTH, len.to_string()),
     ];
     Ok((headers, until_revoked(Body::new(ChunkBody(chunks)), &permit.caller)).into_response())
+}
+
+/// Waits for a moment while `/readyz?connected` fails, and refuses the backup if that lasts.
+async fn await_connected(handle: &Handle<Command>) -> Result<(), HttpError> {
+    let deadline = Instant::now() + READY_TIMEOUT;
+    loop {
+        let doubt = read_node(handle, |node| {
+            node.unready().map(|why| why.to_string()).or_else(|| node.isolation.describe())
+        });
+        let Some(doubt) = doubt.await? else { return Ok(()) };
+        if Instant::now() >= deadline {
+            let why = format!(
+                "this node may lack the latest writes ({doubt}). Back up another node, or add --stale (in a URL, ?stale) to \
+                 save what this node has"
+            );
+            return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why));
+        }
+        sleep(READY_CHECK_INTERVAL).await;
+    }
 }
 
 /// Waits for `work`. Returns `None` once no copy has made progress for [`DISK_TIMEOUT`].
