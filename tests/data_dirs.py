@@ -32,8 +32,9 @@ def deleted_store(context: Context) -> None:
     expect_refusal(node, "/kv/shade")
     with node.redis() as client:
         expect("deleted" in str(client.pipeline([["SET", "shade", "lost"]])), "a Redis client can write")
+    expect("backup --stale" in node.get("/readyz").text, "the advice lacks the flag that an unready node needs")
     backup = context.folder / "backup"
-    saved = node.cli("backup", backup)
+    saved = node.cli("backup", "--stale", backup)
     expect(saved.ok and not node.data_dir.exists(), "the backup has failed, or has made a directory:", saved.text)
     left = node.cli("leave")
     expect(not left.ok and "deleted" in left.text, "the leave hides the loss:", left.text)
@@ -49,10 +50,10 @@ def emptied_volume(context: Context) -> None:
     """The backup of a deleted store needs no temporary directory while the data directory exists, as in a container."""
     node = start_with_key(context, "--fsync", "always", env={"TMPDIR": str(context.program)})
     shutil.rmtree(node.data_dir)
-    refused = node.cli("backup", context.folder / "backup")
+    refused = node.cli("backup", "--stale", context.folder / "backup")
     expect(not refused.ok and "make the data directory again" in refused.text, "the error has no advice:", refused.text)
     node.data_dir.mkdir()
-    saved = node.cli("backup", context.folder / "backup")
+    saved = node.cli("backup", "--stale", context.folder / "backup")
     expect(saved.ok, "the backup has failed:", saved.text)
 
 
