@@ -2,7 +2,7 @@
 //!
 //! Suppose that A and B are the only nodes, and that B's clock is two hours ahead. A key that lives for an hour then exists
 //! at A, and has expired at B. So the node that has started later is not ready, because it has probably brought the wrong
-//! clock along.
+//! clock along. That node also sets no expiry, which would be wrong at the node that is ready.
 //!
 //! The wall clocks cannot say who has started later, so the two nodes exchange their uptimes. The node whose clock is
 //! behind begins that exchange. Only that node can be sure of the skew, because a slow link also makes a peer's clock seem

@@ -282,6 +282,31 @@ fn commands_that_do_not_merge_are_rejected_outside_cache_mode() {
 }
 
 #[test]
+fn a_node_with_a_disputed_clock_sets_no_expiry_but_takes_other_writes() {
+    let mut fixture = Fixture::new(None);
+    fixture.shared.is_clock_disputed = true;
+    fixture.check(&[
+        ("SET EX PX", "+OK"),
+        ("GETEX EX PERSIST", "$2 PX"),
+        ("SET a 1 KEEPTTL", "+OK"),
+    ]);
+    let with_unit = ["EX", "px", "EXAT", "PXAT"]
+        .map(|unit| [format!("SET a 2 {unit} 9"), format!("GETEX a {unit} 9")]);
+    let others = [
+        "SETEX a 9 2",
+        "PSETEX a 9 2",
+        "EXPIRE a 9",
+        "PEXPIRE a 9",
+        "EXPIREAT a 9",
+        "PEXPIREAT a 9",
+    ];
+    for command in with_unit.iter().flatten().map(String::as_str).chain(others) {
+        assert!(fixture.send(command).starts_with("-MISCONF this node's clock"), "{command}");
+    }
+    fixture.check(&[("GET a", "$1 1"), ("TTL a", ":-1")]);
+}
+
+#[test]
 fn no_other_command_needs_cache_mode() {
     for command in TABLE.iter().filter(|command| matches!(command.run, Handler::Cache(_))) {
         let start = command.name.replace('|', " ").to_ascii_uppercase() + " ";
