@@ -157,14 +157,17 @@ fn an_aborted_leave_finishes_a_bulk_write_under_every_policy() {
 }
 
 #[test]
-fn a_disk_that_hangs_during_a_bulk_write_is_reported_as_late() {
-    for fsync in [Fsync::Always, Fsync::No] {
+fn a_late_disk_is_not_abandoned_with_a_part_of_a_bulk_write() {
+    for (fsync, is_abandoned) in [(Fsync::Always, true), (Fsync::Everysec, false)] {
         let mut fixture = Fixture::new(Some(fsync));
         fixture.set(b"k", Some(b"v"));
         fixture.run_turn(1);
         fixture.begin_rename();
         fixture.service.start_handoff(fixture.time.now);
-        assert!(fixture.service.finish_handoff(fixture.time.now, DISK_GRACE).was_held_up_by_disk());
+        fixture.run_turn(100);
+        let outcome = fixture.service.finish_handoff(fixture.time.now, DISK_GRACE);
+        assert!(outcome.may_lose_keys(), "the disk has not confirmed the last write");
+        assert_eq!(outcome.was_held_up_by_disk(), is_abandoned, "{fsync:?}");
     }
 }
 
