@@ -378,7 +378,7 @@ fn check_path_arguments(command: &Command) -> usize {
     let (given, expected) = path_at_home();
     let is_named_as_path = |flag: &Arg| {
         let mut names = flag.get_value_names().into_iter().flatten();
-        names.any(|name| ["FILE", "DIR", "PATH"].iter().any(|word| name.contains(word)))
+        names.any(|name| name.split('|').any(|word| ["FILE", "DIR", "PATH"].contains(&word)))
     };
     let flags = command.get_arguments().filter(|flag| is_path(flag) || is_named_as_path(flag));
     let mut count = 0;
