@@ -19,6 +19,8 @@ ROOT = Path(__file__).resolve().parent.parent
 # The fuzzer's example is a tool of ours. The example `quic` is a package of its own, and would build all of quinn.
 EXAMPLE = re.compile(r"(?!fuzz/)(.*/examples/(?!quic/)[^/]+)(?:\.rs|/(.+\.rs))")
 LISTING = re.compile(r"((?:^.+\n)*)\n*^```rust\b.*\n((?s:.*?))^```$", re.MULTILINE)
+# A README that is also a crate's documentation marks the lines that rustdoc compiles but does not show.
+HIDDEN_LINE_MARK = re.compile(r"^#( |$)", re.MULTILINE)
 
 # The Rust tutorial calls its package `flags`, and its programs import that name.
 MANIFEST = """\
@@ -35,7 +37,10 @@ unexpected_cfgs = "allow"
 bytes = "1"
 ctrlc = { version = "3", features = ["termination"] }
 dhat = "0.3"
-nix = { version = "0.31", features = ["poll"] }
+nix = { version = "0.32", features = ["poll"] }
+proptest = { version = "1", default-features = false, features = ["std"] }
+smol = "2"
+tempfile = "3"
 tokio = { version = "1", features = ["io-std", "io-util", "macros", "rt-multi-thread", "signal", "time"] }
 kv-store = { package = "rumormill-store", path = <rumormill-store> }
 rumormill = { path = <rumormill> }
@@ -44,6 +49,7 @@ rumormill-coord = { path = <rumormill-coord> }
 rumormill-group = { path = <rumormill-group> }
 rumormill-lock = { path = <rumormill-lock> }
 rumormill-mio = { path = <rumormill-mio> }
+rumormill-net = { path = <rumormill-net> }
 rumormill-redis = { path = <rumormill-redis> }
 rumormill-sim = { path = <rumormill-sim> }
 rumormill-tokio = { path = <rumormill-tokio>, features = ["simulation"] }
@@ -86,6 +92,7 @@ def read_sources(release: str) -> Iterator[tuple[str, Path, str]]:
             page = run("git", "show", f"{release}:{path}")
             for listing in LISTING.finditer(page):
                 paragraph, code = listing.groups()
+                code = HIDDEN_LINE_MARK.sub("", code)
                 line = page.count("\n", 0, listing.start(2))
                 name = f"{path}:{line}"
                 if not re.search(r"^(pub )?(async )?(fn|impl)\b", code, re.MULTILINE):
