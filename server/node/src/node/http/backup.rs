@@ -62,7 +62,7 @@ pub(super) async fn backup(
         return Err(HttpError::new(StatusCode::CONFLICT, why));
     }
     if !accepts_stale {
-        await_connected(&handle).await?;
+        check_connected(&handle).await?;
     }
     permit.record_change(None);
     let hangs = || failed(&"its disk hangs");
@@ -97,23 +97,23 @@ pub(super) async fn backup(
     Ok((headers, until_revoked(Body::new(ChunkBody(chunks)), &permit.caller)).into_response())
 }
 
-/// Waits for a moment while `/readyz?connected` fails, and refuses the backup if that lasts.
-async fn await_connected(handle: &Handle<Command>) -> Result<(), HttpError> {
+/// Fails if `/readyz?connected` does. A node that is not ready gets a moment to become so.
+async fn check_connected(handle: &Handle<Command>) -> Result<(), HttpError> {
     let deadline = Instant::now() + READY_TIMEOUT;
-    loop {
-        let doubt = read_node(handle, |node| {
-            node.unready().map(|why| why.to_string()).or_else(|| node.isolation.describe())
-        });
-        let Some(doubt) = doubt.await? else { return Ok(()) };
-        if Instant::now() >= deadline {
-            let why = format!(
-                "this node may lack the latest writes ({doubt}). Back up another node, or add --stale (in a URL, ?stale) to \
-                 save what this node has"
-            );
-            return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why));
+    let doubt = loop {
+        let (unready, isolation) =
+            read_node(handle, |node| (node.unready(), node.isolation.describe())).await?;
+        match unready {
+            Some(_) if Instant::now() < deadline => sleep(READY_CHECK_INTERVAL).await,
+            _ => break unready.map(|why| why.to_string()).or(isolation),
         }
-        sleep(READY_CHECK_INTERVAL).await;
-    }
+    };
+    let Some(doubt) = doubt else { return Ok(()) };
+    let why = format!(
+        "this node may lack the latest writes ({doubt}). Back up another node, or add --stale (in a URL, ?stale) to save \
+         what this node has"
+    );
+    Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why))
 }
 
 /// Waits for `work`. Returns `None` once no copy has made progress for [`DISK_TIMEOUT`].
