@@ -11,7 +11,9 @@ const KEYS: usize = 60;
 fn fill(client: &mut Client) {
     let value = "x".repeat(50_000);
     for number in 0..KEYS {
-        assert_eq!(client.ask(&format!("SET order:{number} {value}")), "+OK");
+        // The value is too long for an inline command.
+        let command = format!("*3\r\n$3\r\nSET\r\n$8\r\norder:{number:02}\r\n$50000\r\n{value}");
+        assert_eq!(client.ask(&command), "+OK");
     }
 }
 
