@@ -87,6 +87,20 @@ def node_store(context: Context) -> None:
         shutil.copyfile(data / name, target / name)
 
 
+def incomplete_store(context: Context) -> None:
+    """The store of a new node that was stopped before its seed had answered."""
+    target, data = folder_of_release(context, "server/node/tests/incomplete-stores"), context.folder / "data"
+    seed = context.node("seed")
+    seed.stop()
+    node = context.node("alpha", join=[seed], data_dir=data)
+    node.wait_listening()
+    node.stop()
+
+    target.mkdir(parents=True)
+    for name in ["store.redb", "store.watermark"]:
+        shutil.copyfile(data / name, target / name)
+
+
 def cell_directory(context: Context) -> None:
     """The directory of a killed server, whose last writes are only in its journal."""
     target = folder_of_release(context, "server/cell/tests/directories")
@@ -127,4 +141,4 @@ def default_name(context: Context) -> None:
 
 
 if __name__ == "__main__":
-    main(cell_directory, node_store, default_name)
+    main(cell_directory, node_store, incomplete_store, default_name)

@@ -3,8 +3,9 @@
 use crate::files::{read, root};
 
 /// Files that `tests/record_formats.py` records, each with the first release that was recorded.
-const RECORDED_FILES: [(&str, [u32; 3]); 3] = [
+const RECORDED_FILES: [(&str, [u32; 3]); 4] = [
     ("server/node/tests/stores/VERSION/store.redb", [0, 1, 4]),
+    ("server/node/tests/incomplete-stores/VERSION/store.redb", [0, 2, 0]),
     ("server/cell/tests/directories/VERSION/cell.redb", [0, 1, 4]),
     ("kv-demo/tests/directories/VERSION/default-name", [0, 1, 8]),
 ];

@@ -81,6 +81,19 @@ fn check_released_store(released: &Path) {
     }
 }
 
+#[test]
+fn the_incomplete_store_of_each_release_stays_incomplete() {
+    let recorded = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/incomplete-stores");
+    for released in fs::read_dir(recorded).unwrap().map(|entry| entry.unwrap().path()) {
+        let folder = tempdir().unwrap();
+        for file in [FILE, WATERMARK_FILE] {
+            fs::copy(released.join(file), folder.path().join(file)).unwrap();
+        }
+        let (disk, _) = open(&folder, Fsync::No).unwrap();
+        assert!(!disk.was_complete, "{}", released.display());
+    }
+}
+
 /// Checks that two expired values have lost their bytes, but have kept their real expiries and have not become deletes.
 fn check_stripped_values(store: &Store) {
     assert_eq!(store.deleted(), 4);
