@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use kv_lab::compare::{Comparison, Row};
+use kv_lab::report::Results;
 
 /// Runs the program with `dir` as its last argument, and returns its output with single blanks between the words.
 fn run(words: &str, dir: &Path) -> String {
@@ -65,6 +66,14 @@ fn a_comparison_of_release_0_1_9_opens_with_its_row_for_paths() {
     assert_eq!(crossings.map(|mean| mean.to_string()), ["4", "3"]);
     let gains: Vec<_> = stored.gains.iter().map(|gain| (gain.before, gain.after)).collect();
     assert_eq!(gains, [(Row::Relays, Row::Paths)]);
+}
+
+#[test]
+fn the_results_of_release_0_2_0_open_whole() {
+    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/results-0.2.0.json");
+    let parse = |json: &str| serde_json::from_str::<serde_json::Value>(json).unwrap();
+    let rewritten = Results::read(&released).unwrap().to_json();
+    assert_eq!(parse(&rewritten), parse(&fs::read_to_string(released).unwrap()));
 }
 
 #[test]
