@@ -12,14 +12,9 @@ use crate::node::leave::LeaveReport;
 impl Fleet {
     /// Checks a leave that is in progress, and ends the process once the node has left.
     pub(super) fn check_leave(&mut self, index: usize) -> Verdict {
+        self.note_heirs(index);
         let run = self.cluster.machines[index].run.as_mut();
         let Some(mut leave) = run.and_then(|run| run.leave.take()) else { return Ok(()) };
-        // An heir that is told to leave later is responsible for the inherited keys, so each key needs an heir only once.
-        if !leave.keys_without_heir.is_empty() {
-            for heir in self.possible_heirs(index) {
-                leave.keys_without_heir = &leave.keys_without_heir - &self.inherited_keys(heir);
-            }
-        }
         if let Ok(report) = leave.report.try_recv() {
             return self.finish_leave(index, &leave, report);
         }
@@ -37,6 +32,21 @@ impl Fleet {
             "the leave of machine {index} exceeds its limit"
         );
         Ok(())
+    }
+
+    /// Records which keys of a leaving node have an heir now.
+    ///
+    /// An heir that is told to leave later is responsible for the inherited keys, so each key needs an heir only once.
+    pub(super) fn note_heirs(&mut self, leaver: usize) {
+        let leave = self.cluster.machines[leaver].run.as_ref().and_then(|run| run.leave.as_ref());
+        if leave.is_none_or(|leave| leave.keys_without_heir.is_empty()) {
+            return;
+        }
+        for heir in self.possible_heirs(leaver) {
+            let inherited = self.inherited_keys(heir);
+            let leave = self.run_mut(leaver).leave.as_mut().unwrap();
+            leave.keys_without_heir = &leave.keys_without_heir - &inherited;
+        }
     }
 
     /// Returns the other machines whose nodes stay and have no disk fault.

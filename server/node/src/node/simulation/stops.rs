@@ -22,6 +22,8 @@ impl Fleet {
     /// Tells a node to leave, and checks that it takes no more writes.
     pub(super) fn request_leave(&mut self, index: usize, decommissions: bool) -> Verdict {
         self.note(format_args!("machine {index} is told to leave, for good: {decommissions}"));
+        // Time passes without a check while an earlier leaver's write waits, so this node may have become an heir unnoticed.
+        (0..self.cluster.machines.len()).for_each(|leaver| self.note_heirs(leaver));
         let (reply, report) = oneshot::channel();
         let (at, keys, id) = (self.world.now(), self.keys_in_memory(index), self.run(index).id);
         self.run_mut(index).leave =
