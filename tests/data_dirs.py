@@ -151,6 +151,9 @@ def deleted_cell(context: Context) -> None:
     restored = context.cell(["new"]).start()["new"]
     expect(restored.cli("cell", "restore", context.folder / "backup").ok, "the restore has failed")
     expect(restored.get("/v1/kv/colour?raw").body == b"red", "the backup lacks the key")
+    shutil.rmtree(restored.data_dir)
+    expect(restored.stop() == 3, "the only server of a cell hides the loss of its files")
+    expect(first.stop() == 0, "a server reports a loss, although it cannot know what the other servers have")
 
 
 def files_of_root(context: Context) -> None:

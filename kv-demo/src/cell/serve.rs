@@ -164,6 +164,12 @@ pub(crate) enum CellError {
         "this server was removed from its cell: to have it join anew, remove its --data-dir first"
     )]
     Removed,
+    /// The cell's only server has stopped while its files were not in their place.
+    #[error(
+        "the cell's only server has stopped, but its files have been deleted, moved or hidden, so the next start would found an \
+         empty cell: put the files back into --data-dir, or restore a backup"
+    )]
+    DataLost,
     /// A thread or a signal handler could not be set up.
     #[error("the system refused to {what}: {source}")]
     System {
@@ -272,7 +278,7 @@ async fn serve(setup: &CellSetup, key_store: Option<KeyStore>) -> Result<(), Cel
     }
     let second_signal = async { while signals.recv().await == Some(signals::Stop::Gracefully) {} };
     tokio::select! {
-        () = stop(server, http_port, redis, pool) => {}
+        stopped = stop(server, http_port, redis, pool) => return stopped,
         // A server acknowledges only what is in the log of a majority, so this loses no data.
         () = second_signal => tracing::warn!("stopped at once: the cell may have to elect a leader"),
     }
@@ -317,7 +323,16 @@ async fn start_server(
 }
 
 /// Closes the clients' ports, then stops the server and leaves the WAN pool.
-async fn stop(server: Server, http_port: HttpPort, redis: Option<RedisPort>, pool: Option<Pool>) {
+async fn stop(
+    server: Server,
+    http_port: HttpPort,
+    redis: Option<RedisPort>,
+    pool: Option<Pool>,
+) -> Result<(), CellError> {
+    // The other servers of a larger cell still have the data.
+    let is_alone = |cell: &Cell| cell.servers().len() == 1;
+    let is_lost = server.are_files_missing()
+        && server.handle().read(Freshness::Local, None, is_alone).await == Ok(true);
     http_port.close().await;
     if let Some(redis) = redis {
         redis.close().await;
@@ -328,6 +343,7 @@ async fn stop(server: Server, http_port: HttpPort, redis: Option<RedisPort>, poo
         }
     };
     tokio::join!(server.stop(), leave_wan);
+    if is_lost { Err(CellError::DataLost) } else { Ok(()) }
 }
 
 /// Logs the server's name and addresses, and warns if its gossip is not encrypted.

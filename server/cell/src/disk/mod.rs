@@ -216,6 +216,11 @@ impl Disk {
         self.is_deleted.load(Ordering::Relaxed)
     }
 
+    /// Returns the files of the database and of the journal.
+    pub(crate) fn files(&self) -> [WatchedFile; 2] {
+        self.watched.clone()
+    }
+
     /// Returns whether the disk's thread has found that another process has written to the files. That ends the thread.
     #[must_use]
     pub fn is_overwritten(&self) -> bool {
