@@ -40,6 +40,20 @@ impl Inode {
     }
 }
 
+/// Returns an absolute path that does not pass through the working directory if `path` starts by leaving that directory.
+/// Otherwise a file at `../data` would count as missing once somebody has removed the working directory.
+fn make_absolute(path: &Path) -> io::Result<PathBuf> {
+    if path.is_absolute() {
+        return Ok(path.to_owned());
+    }
+    let (mut base, mut rest) = (std::env::current_dir()?, path.strip_prefix(".").unwrap_or(path));
+    while let Ok(below) = rest.strip_prefix("..") {
+        base.pop();
+        rest = below;
+    }
+    Ok(base.join(rest))
+}
+
 impl PathWatch {
     /// Starts to watch the file that has this path now.
     ///
@@ -50,7 +64,7 @@ impl PathWatch {
         let file = File::open(path)?;
         // A relative path would follow the working directory when that directory is moved or hidden. The absolute path is
         // of no use if this user may not search one of its directories.
-        let absolute = std::path::absolute(path).ok().filter(|absolute| absolute.exists());
+        let absolute = make_absolute(path).ok().filter(|absolute| absolute.exists());
         let (open, named) = (Inode::of(file.metadata()), Inode::of(fs::metadata(path)));
         Ok(Self {
             file,
@@ -99,6 +113,14 @@ mod tests {
         assert_eq!(are_missing(), [false; 2]);
         fs::remove_file(&path).unwrap();
         assert_eq!(are_missing(), [true, false]);
+    }
+
+    #[test]
+    fn a_path_that_leaves_the_working_directory_does_not_depend_on_it() {
+        let here = std::env::current_dir().unwrap();
+        let absolute = |path| make_absolute(Path::new(path)).unwrap();
+        assert_eq!(absolute("./../data"), here.parent().unwrap().join("data"));
+        assert_eq!(absolute("link/../data"), here.join("link/../data"));
     }
 
     #[test]

@@ -245,7 +245,11 @@ impl ServiceFile {
                     let _ = self.or_warn(Self::rewrite);
                     continue;
                 }
-                Err(RecvTimeoutError::Disconnected) => return,
+                Err(RecvTimeoutError::Disconnected) => {
+                    // This restores a file that has been deleted or overwritten since the last change.
+                    let _ = self.or_warn(|saved| saved.append(""));
+                    return;
+                }
             };
             // All waiting changes share one write.
             let (mut text, mut waiting) = (String::new(), Vec::new());
@@ -444,6 +448,17 @@ mod tests {
             register("web").unwrap();
             assert_eq!(folder.names(), ["db", "web"]);
         }
+    }
+
+    #[test]
+    #[cfg(unix)]
+    fn a_deleted_file_is_rewritten_when_the_node_stops() {
+        let folder = Folder::new();
+        let writer = ServiceWriter::start(folder.0.path(), &[]).unwrap();
+        writer.save(&service("db")).0.unwrap().blocking_recv().unwrap().unwrap();
+        fs::remove_file(folder.0.path().join(FILE)).unwrap();
+        drop(writer);
+        assert_eq!(folder.names(), ["db"]);
     }
 
     #[test]
