@@ -12,7 +12,7 @@ use crate::log::RowId;
 use crate::row_set::RowSet;
 
 /// Maximum number of elements that a call writes: about a millisecond's work.
-const PACE: usize = 1_000;
+pub(crate) const PACE: usize = 1_000;
 
 /// Effect on each element.
 #[derive(Clone, Debug)]

@@ -20,6 +20,7 @@ use crate::element::{CollectionKind, Content, Element};
 use crate::item::score_of;
 use crate::log::RowId;
 use crate::row_set::RowSet;
+use crate::state::bulk_writes::PACE;
 use crate::state::collections::{
     Cause, CollectionIndex, Collections, CountedItem, NameQuery, name_of,
 };
@@ -195,6 +196,12 @@ impl<'a> Collection<'a> {
     #[expect(clippy::len_without_is_empty, reason = "none is empty")]
     pub const fn len(&self) -> usize {
         self.owner.by_name.len()
+    }
+
+    /// Returns whether a write to all elements takes several steps.
+    #[must_use]
+    pub const fn is_large(&self) -> bool {
+        self.len() > PACE
     }
 
     /// Estimated memory in bytes.

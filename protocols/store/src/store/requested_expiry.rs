@@ -60,7 +60,8 @@ impl Store {
             && !(is_default && item.expires(clock_ms) != 0);
         let is_replaced = |inherited| inherited != expires && replaced.contains(&inherited);
         let is_concurrent = item.inherited_expiries(clock_ms).any(is_replaced)
-            && self.still_has_expiry(item_key, item, expires);
+            && self.still_has_expiry(item_key, item, expires)
+            && !self.may_precede_its_expiry(key, item);
         if is_older || is_concurrent {
             // The write counts from the time of the command, or from just after the item if that is later. With the present
             // time, it would overrule a later command of the item's writer that is still on its way.
@@ -68,6 +69,15 @@ impl Store {
             let (stamp, number) = self.next();
             item.end(clock_ms, Stamp { at: at.max(after_item), ..stamp }, number, expires);
         }
+    }
+
+    /// Returns whether an element may have overtaken the command that has given its collection the replaced expiry again. The
+    /// writes of a command on a large collection are fetched, while a later write to one element is broadcast at once.
+    fn may_precede_its_expiry(&self, key: &[u8], item: &Item) -> bool {
+        self.collections(key).any(|collection| collection.is_large())
+            && item
+                .dots()
+                .any(|dot| dot.number > self.origins.get(dot.writer).received.frontier() + 1)
     }
 
     /// Returns whether the key of an arriving item has this expiry, so that no later command has set an earlier one again.

@@ -30,6 +30,8 @@ pub(super) struct Client {
     is_writable: bool,
     /// The client has closed its side; unread bytes may remain.
     has_hung_up: bool,
+    /// This side of the connection is closed. Closing it again would cause another readiness event.
+    is_shut_down: bool,
     /// The client is in the queue.
     pub(super) is_queued: bool,
     /// Number of the store change that must be synced to disk before the replies are sent.
@@ -53,6 +55,7 @@ impl Client {
             is_readable: true,
             is_writable: true,
             has_hung_up: false,
+            is_shut_down: false,
             is_queued: false,
             awaited_change: None,
             has_earlier_output: false,
@@ -138,6 +141,7 @@ impl Client {
         if self.session.is_refused()
             && self.session.unsent_len() == 0
             && !self.transport.has_unsent()
+            && !core::mem::replace(&mut self.is_shut_down, true)
         {
             self.transport.shutdown_write();
         }

@@ -83,12 +83,20 @@ pub(super) fn mset(words: &[Bytes], _: &mut Session, env: &mut CommandEnv<'_>) -
     for [key, value] in pairs {
         kv_store::check(key, value).map_err(write_fault)?;
     }
+    env.replica.store().prefetch(pairs.iter().map(|[key, _]| &key[..]));
     if pairs.len() > 1 {
         // The store must not fill up between two pairs either.
-        let costs = pairs.iter().map(|[key, value]| key.len() + value.len() + KEY_OVERHEAD);
-        env.replica.store().check_room(costs.sum()).map_err(write_fault)?;
+        let store = env.replica.store();
+        let growth_of = |[key, value]: &[Bytes; 2]| match store.get(key) {
+            Some(old) => value.len().saturating_sub(old.len()),
+            None => key.len() + value.len() + KEY_OVERHEAD,
+        };
+        let growth: usize = pairs.iter().map(growth_of).sum();
+        // A full store still takes values that are no longer than the old ones.
+        if growth > 0 {
+            store.check_room(growth).map_err(write_fault)?;
+        }
     }
-    env.replica.store().prefetch(pairs.iter().map(|[key, _]| &key[..]));
     for [key, value] in pairs {
         put(env, key, value, None)?;
     }

@@ -332,6 +332,16 @@ fn a_write_that_does_not_fit_changes_nothing() {
 }
 
 #[test]
+fn a_full_store_takes_an_mset_that_needs_no_more_room() {
+    let mut fixture = Fixture::new(None);
+    let limits = Limits { bytes_max: 1_000, when_full: FullPolicy::Refuse };
+    let store = Store::new(fixture.replica.store().own().clone(), limits, [7; 16]);
+    fixture.replica = Replica::new(store, [7; 16]);
+    assert!((0..40).any(|number| fixture.send(&format!("SET {number} old")) != "+OK"));
+    fixture.check(&[("MSET 0 new 1 new", "+OK"), ("GET 1", "$3 new")]);
+}
+
+#[test]
 fn keys_that_have_expired_together_cause_no_eviction() {
     let mut fixtures = [small_cache("a", "allkeys-lru"), Fixture::named("b")];
     for number in 0..20_000 {

@@ -72,3 +72,31 @@ fn every_extension_also_applies_to_what_another_node_adds_at_the_same_time() {
         }
     }
 }
+
+#[test]
+fn a_field_that_overtakes_a_new_expiry_of_its_large_hash_expires_with_the_hash() {
+    let mut nodes = ["a", "b"].map(Fixture::named);
+    for field in 0..2_000 {
+        nodes[0].send(&format!("HSET k {field} 1"));
+    }
+    let run_at = |nodes: &mut [Fixture; 2], index: usize, command| {
+        nodes[index].check(&[(command, ":1")]);
+        nodes[index].replica.store_mut().finish_bulk_writes();
+    };
+    run_at(&mut nodes, 0, "EXPIREAT k 5000");
+    Fixture::exchange(&mut nodes);
+    run_at(&mut nodes, 1, "EXPIREAT k 9000");
+    Fixture::exchange(&mut nodes);
+    run_at(&mut nodes, 0, "EXPIREAT k 5000");
+    let before_field = nodes[0].replica.store().last_write();
+    run_at(&mut nodes, 0, "HSET k new 1");
+    for message in nodes[0].replica.store_mut().news(before_field, 1_200) {
+        let now = nodes[1].now;
+        nodes[1].replica.receive(now, &message).unwrap();
+    }
+    (0..2).for_each(|_| Fixture::exchange(&mut nodes));
+    for node in &mut nodes {
+        node.advance_ms(6_000_000);
+        node.check(&[("HLEN k", ":0")]);
+    }
+}
