@@ -6,9 +6,9 @@ use std::io::{self, IsTerminal as _, Read as _, StdoutLock, Write as _};
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use kv_admin::client::{NodeClient, RequestError};
+use kv_admin::client::NodeClient;
 use kv_admin::connection::http_flag;
-use kv_admin::kv::{KvError, OtherStore, Store, StoreKind, find_elsewhere, json};
+use kv_admin::kv::{OtherStore, Store, StoreKind, find_elsewhere, json};
 use kv_admin::routing::{explain_isolation, needs_node};
 use kv_config::SeedAddr;
 use kv_config::greeting::quoted;
@@ -85,10 +85,10 @@ impl KvArgs {
             KvCommand::Get { key } => {
                 let value = store.get(key);
                 if let Store::Node(node) = &store
-                    && matches!(value, Ok(_) | Err(KvError::Node(RequestError::Loading { .. })))
+                    && value.is_ok()
                     && let Some(why) = explain_isolation(node)
                 {
-                    // The node's refusal and the hint for a missing key would both give other advice.
+                    // The hint for a missing key would give other advice.
                     if !matches!(value, Ok(Some(_))) {
                         return Err(format!("the key `{key}` cannot be read, because {why}").into());
                     }

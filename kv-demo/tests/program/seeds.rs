@@ -183,7 +183,7 @@ fn a_node_says_how_to_join_it_and_names_the_port_of_a_silent_seed() {
     let words = ["kv", "get", "color", "--http", &node.http.to_string()];
     let errors = binary().args(words).output().unwrap().stderr;
     let errors = String::from_utf8(errors).unwrap();
-    assert!(errors.contains("has reached none of its seeds"), "{errors}");
+    assert!(errors.contains(&format!("kv-demo forget {seed}")), "{errors}");
     assert_eq!(errors.lines().count(), 1, "there is one hint: {errors}");
 }
 

@@ -17,7 +17,8 @@ use crate::wire::{Completeness, ReplicaStatus};
 pub(super) struct Report {
     completeness: Completeness,
     lacks_refused_keys: bool,
-    /// The writes that the member had when it first reported this completeness. `None` once they have been loaded.
+    /// The writes that the member had when it first reported this completeness. `None` once they have been loaded, or
+    /// turned away for lack of room.
     unloaded: Option<VersionVector>,
 }
 

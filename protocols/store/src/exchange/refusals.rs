@@ -57,6 +57,15 @@ impl Replica {
         self.refusals.count
     }
 
+    /// Stops expecting the refused keys, because the member that had them may be gone for good.
+    ///
+    /// If a live member still has such keys, the next fetch counts them again. A live source that lacks keys stays awaited.
+    pub fn forget_refused_keys(&mut self) {
+        if self.refusals.source.as_ref().is_none_or(|source| !self.peers.contains_key(source)) {
+            self.refusals = Refusals::default();
+        }
+    }
+
     pub(super) fn check_refusals(&mut self) {
         let Refusals { count, missing, source } = &self.refusals;
         if *count > 0 && source.is_none() && self.store.origins.has_all(missing) {

@@ -56,7 +56,10 @@ fn a_full_store_and_its_newcomer_report_refused_keys_until_those_arrive() {
     set_completeness(&mut world, 2, Completeness::Complete);
     world.delete(0, "a");
     world.run(30_000);
-    assert_eq!(refused(&world), [1, 1, 1]);
+    world.nodes[2].replica.forget_refused_keys();
+    assert_eq!(refused(&world), [1, 1, 1], "the newcomer's source is live");
+    world.nodes[1].replica.forget_refused_keys();
+    assert_eq!(refused(&world), [1, 0, 1]);
 
     world.reunite();
     world.run(60_000);

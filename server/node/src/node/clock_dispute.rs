@@ -20,14 +20,14 @@ use super::host::Time;
 
 /// Interval at which a node sends its uptime to the nodes whose clocks are ahead.
 const SEND_INTERVAL: Duration = Duration::from_secs(1);
-/// Time for which an uptime counts. A slow link looks like a skew afterwards, so the time must end.
+/// Time for which a received uptime counts. Without an expiry, a slow link could later pass for the return of a mended skew.
 const UPTIME_VALID_FOR: Duration = Duration::from_secs(10);
 /// Time for which a starting node waits for the uptime of a node whose clock seems to be behind.
 const FIRST_UPTIME_WITHIN: Duration = Duration::from_secs(2);
 /// Milliseconds by which a slow link can make a peer's clock seem to be behind.
 const DELAY_MAX_MS: i64 = 30_000;
-/// Two starts that are closer than this count as simultaneous, and the node with the higher name then gives way. Without
-/// this margin, the delay of the messages would make each of the two nodes seem to have started later than its peer.
+/// Two starts that are closer than this count as simultaneous, and the node with the higher name then gives way. Each node
+/// underestimates its peer's uptime by the message's delay, so without this margin neither of two such nodes would give way.
 const SIMULTANEOUS_WITHIN: Duration = Duration::from_millis(500);
 /// Maximum number of nodes with which uptimes are exchanged.
 const RIVALS_MAX: usize = 16;

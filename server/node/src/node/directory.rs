@@ -15,6 +15,7 @@ use kv_common::throttle::Throttle;
 use kv_config::names;
 use kv_config::tag::tags_of;
 use kv_status::member_role::is_node;
+use kv_store::{Completeness, Replica};
 use rumormill::{Channel, Delivery, Event, EventKind, Instant, Member, Node, NodeName, SendError};
 use tokio::sync::watch;
 
@@ -60,6 +61,8 @@ pub(crate) struct Directory {
     /// Set if the mode has no channel for messages about services.
     is_silent: bool,
     phase: StartPhase,
+    /// Time since which this node has been founding a cluster with other new nodes.
+    founding_since: Option<u64>,
     catalog: watch::Sender<Arc<Catalog>>,
     warnings: Throttle,
     /// The cell that this node's programs ask.
@@ -83,6 +86,7 @@ impl Directory {
             is_leaving: false,
             is_silent: !node.params().rumor_mode.has_channels(),
             phase: StartPhase::LoadingStore,
+            founding_since: None,
             catalog: watch::Sender::default(),
             warnings: Throttle::default(),
             cells: Arc::default(),
@@ -199,11 +203,26 @@ impl Directory {
         }
     }
 
+    /// Notes whether this node is founding a cluster: it has met another new store, and has found no writes.
+    pub(super) fn note_founding(&mut self, now: Instant, replica: &Replica) {
+        if self.phase != StartPhase::LoadingStore {
+            return;
+        }
+        let is_new = |(_, it)| matches!(it, Some(Completeness::Fresh | Completeness::Waiting));
+        if replica.reported_completeness().any(is_new) {
+            self.founding_since.get_or_insert(steady_ms(now));
+        }
+        self.founding_since.take_if(|_| replica.store().keys() + replica.store().deleted() > 0);
+    }
+
     fn advance_start(&mut self, time: Time, is_loading: bool) {
         let now_ms = steady_ms(time.now);
         let is_alone = self.nodes.is_empty();
         if self.phase == StartPhase::LoadingStore && !is_loading {
-            self.phase = StartPhase::AwaitingLists { until: now_ms + LISTS_TIMEOUT_MS };
+            // No node of a new cluster has caught up, so the wait always runs out. The time for which the nodes have waited
+            // together for their last seed counts towards it.
+            let since = self.founding_since.unwrap_or(now_ms);
+            self.phase = StartPhase::AwaitingLists { until: since + LISTS_TIMEOUT_MS };
         }
         if let StartPhase::AwaitingLists { until } = self.phase
             && (is_alone || self.service_lists.has_begun() || now_ms >= until)

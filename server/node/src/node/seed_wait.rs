@@ -24,6 +24,8 @@ pub(super) struct AwaitedSeed {
     pub(super) text: String,
     /// The addresses of the seed that have not answered. The list is empty if the seed's name has not resolved.
     pub(super) addrs: Vec<SocketAddr>,
+    /// Whether the seed is a name that also lists hosts which have answered.
+    pub(super) is_partly_answered: bool,
 }
 
 #[derive(Debug, Default)]
@@ -98,7 +100,7 @@ impl SeedWait {
         let named = names.hosts().map(|host| (host.text().to_owned(), host.addresses().clone()));
         // A deployment may name a cell that does not exist. So a name without an address counts only while its first
         // lookup runs, or if the node has no address of any seed.
-        let has_address = !addrs.is_empty() || names.hosts().any(has_resolved);
+        let has_address = !addrs.is_empty() || names.hosts().any(|it| has_resolved(own, it));
         let is_pending =
             |text: &str| names.hosts().any(|it| it.text() == text && it.error().is_none());
         let awaited = fixed.chain(named).filter_map(|(text, found)| {
@@ -107,20 +109,19 @@ impl SeedWait {
             let text = without_default_port(&text).to_owned();
             let is_awaited =
                 (is_unresolved || !addrs.is_empty()) && !self.forgotten.contains(&text);
-            is_awaited.then_some(AwaitedSeed { text, addrs })
+            let is_partly_answered = addrs.len() < found.first.len();
+            is_awaited.then_some(AwaitedSeed { text, addrs, is_partly_answered })
         });
         self.awaited = awaited.collect();
+        self.awaited.dedup();
     }
 
     /// Returns the addresses of one seed that must still answer.
     fn silent_addrs(&self, own: SocketAddr, found: &Addresses) -> Vec<SocketAddr> {
         let has_answered = |addr: SocketAddr| {
-            // Debian maps a host's own name to a loopback address, on which the node need not listen.
-            let is_own_name =
-                addr.ip().is_loopback() && !own.ip().is_loopback() && addr.port() == own.port();
             // A seed without a port may run at either of the usual ports.
             let mut ports = found.otherwise.iter().filter(|it| it.ip() == addr.ip()).chain([&addr]);
-            addr == own || is_own_name || ports.any(|it| self.settled.contains(it))
+            addr == own || is_own_host_name(own, addr) || ports.any(|it| self.settled.contains(it))
         };
         // A name may list each host with IPv4 and IPv6, although the nodes listen on only one of the two.
         let is_covered = |is_ipv4: bool| {
@@ -146,11 +147,20 @@ impl SeedWait {
     }
 }
 
-/// Returns whether a name has an address. A search of the local network that has found nobody counts too, because it
-/// cannot find the node itself, and the first node would otherwise never start.
-fn has_resolved(host: &HostName) -> bool {
+/// Returns whether an address comes from the entry by which Debian maps a host's own name to loopback. The node need not
+/// listen there.
+const fn is_own_host_name(own: SocketAddr, addr: SocketAddr) -> bool {
+    addr.ip().is_loopback() && !own.ip().is_loopback() && addr.port() == own.port()
+}
+
+/// Returns whether a name shows that lookups work.
+///
+/// The host's own entry does not show that, because it also answers while DNS is down. A search of the local network counts
+/// even if it has found nobody, because it cannot find the node itself, and the first node would otherwise never start.
+fn has_resolved(own: SocketAddr, host: &HostName) -> bool {
     let is_lan = |seed: Seed| matches!(seed.place, SeedPlace::Lan { .. });
-    !host.addresses().first.is_empty() || host.text().parse().is_ok_and(is_lan)
+    host.addresses().first.iter().any(|&addr| !is_own_host_name(own, addr))
+        || host.text().parse().is_ok_and(is_lan)
 }
 
 #[cfg(test)]
@@ -189,6 +199,7 @@ mod tests {
     fn an_unresolved_name_is_awaited_only_if_no_seed_resolves() {
         assert_eq!(awaited(&[("nodes", &[]), ("cell", &[])], &[], &[]), ["nodes", "cell"]);
         assert!(awaited(&[("nodes", &["10.0.0.1:7946"]), ("cell", &[])], &[], &[]).is_empty());
+        assert_eq!(awaited(&[("own-host", &["127.0.1.1:7946"]), ("b", &[])], &[], &[]), ["b"]);
         assert!(awaited(&[("lan", &[])], &[], &[]).is_empty());
         assert!(awaited(&[("nodes:7946", &[])], &[], &["nodes"]).is_empty());
     }

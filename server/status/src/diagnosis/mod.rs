@@ -42,7 +42,8 @@ pub const ALONE_AFTER_LOSING: &str = "the node is alone after losing ";
 pub const LACKS_REFUSED_KEYS: &str =
     "the store lacks keys of other nodes, because it or the store that it has loaded was full";
 /// The fix for [`LACKS_REFUSED_KEYS`].
-pub const REFUSED_KEYS_FIX: &str = "delete keys, and the missing ones then arrive";
+pub const REFUSED_KEYS_FIX: &str = "delete keys, and the missing ones then arrive. If the nodes that had them are gone for good, \
+    run `kv-demo forget NAME` here";
 /// The words with which a node refuses to forward a request to a server in `--cell`.
 pub const OTHER_CELL: &str = "it belongs to another cell than the one that this node uses. List the servers of only one \
      cell in --cell, and restart the node";
