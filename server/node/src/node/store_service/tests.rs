@@ -128,6 +128,24 @@ fn no_step_of_a_bulk_write_reaches_the_disk_or_a_peer_before_its_commit() {
 }
 
 #[test]
+fn a_nearly_full_disk_takes_a_bulk_write_in_parts_and_the_reply_waits_for_the_last() {
+    let mut fixture = Fixture::new(Some(Fsync::Always));
+    fixture.disk.nearly_fill();
+    fixture.begin_rename();
+    fixture.run_turn(1);
+    let awaited = fixture.service.awaited_change().unwrap();
+    while fixture.service.store().has_bulk_writes() {
+        fixture.sync();
+        assert_ne!(count_saved_members(&fixture.disk), [WHOLE, 0]);
+        assert!(fixture.service.acknowledgeable() < awaited);
+        fixture.run_turn(1);
+    }
+    fixture.sync();
+    assert_eq!(count_saved_members(&fixture.disk), [0, WHOLE]);
+    assert_eq!(fixture.service.acknowledgeable(), awaited);
+}
+
+#[test]
 fn a_node_with_a_failing_disk_hands_out_a_bulk_write_after_its_last_step() {
     let mut fixture = Fixture::new(Some(Fsync::Always));
     let mut peer = load_peer(&mut fixture);

@@ -49,7 +49,6 @@ impl App for TestApp {
             saved: self.saved,
             disk_fault: self.disk_fault,
             defers_writes: self.defers_writes,
-            bulk_write_len_max: None,
             is_leaving: false,
             is_loading: self.is_loading,
         };

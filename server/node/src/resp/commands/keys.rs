@@ -1,9 +1,8 @@
 //! Generic commands on keys: existence, iteration, expiry.
 
 use bytes::Bytes;
-use kv_store::{KEY_OVERHEAD, Store, WriteError};
+use kv_store::{Store, WriteError};
 use rumormill_redis::access::{Identity as _, Need};
-use rumormill_redis::commands::Command;
 use rumormill_redis::data::Type;
 use rumormill_redis::expiry::{self, Conditions};
 use rumormill_redis::glob;
@@ -12,7 +11,7 @@ use rumormill_redis::words::{SYNTAX, number, option, shown, whole};
 
 use super::super::collections::type_of;
 use super::super::session::{CommandEnv, Session};
-use super::{Handler, Outcome, REPLY_LEN_MAX, write_fault};
+use super::{Outcome, REPLY_LEN_MAX, write_fault};
 
 /// Maximum number of keys that one call of `SCAN` visits.
 const SCAN_MAX: usize = 10_000;
@@ -286,35 +285,6 @@ pub(super) fn usage(words: &[Bytes], _: &mut Session, env: &mut CommandEnv<'_>) 
         return Err(SYNTAX.into());
     }
     let value = env.replica.store().get(&words[2]);
-    let len = |value: Bytes| KEY_OVERHEAD + words[2].len() + value.len();
+    let len = |value: Bytes| kv_store::KEY_OVERHEAD + words[2].len() + value.len();
     Ok(value.map_or(Reply::Nothing, |value| Reply::count(len(value))))
-}
-
-/// Refuses a command on large collections if the disk lacks the room for its commit. A commit that does not fit would stay
-/// pending, and the node would refuse all other writes, including the deletes that could make room.
-pub(super) fn check_disk_room(
-    command: &Command<Handler>,
-    words: &[Bytes],
-    env: &CommandEnv<'_>,
-) -> Result<(), Fault> {
-    let Some(len_max) = env.shared.bulk_write_len_max else { return Ok(()) };
-    let (keys, rewrites_values) = match command.name {
-        "del" | "unlink" => (&words[1..], false),
-        "rename" | "renamenx" | "copy" | "expire" | "pexpire" | "expireat" | "pexpireat"
-        | "persist" => (&words[1..2], true),
-        _ => return Ok(()),
-    };
-    let collections = keys.iter().flat_map(|key| env.replica.store().collections(key));
-    let large = collections.filter(|collection| collection.is_large());
-    let len: usize =
-        large.map(|it| if rewrites_values { it.bytes() } else { it.len() * KEY_OVERHEAD }).sum();
-    if len <= len_max {
-        return Ok(());
-    }
-    let why = format!(
-        "the disk lacks the room to commit this command's {} MiB at once, so nothing has changed: free some space, or remove \
-         the elements in smaller batches",
-        len.div_ceil(1 << 20)
-    );
-    Err(Fault::new("MISCONF", why))
 }

@@ -278,26 +278,3 @@ fn a_hyperloglog_is_a_string_for_other_commands() {
     node.check(&[("EXISTS q", ":0"), ("PFADD q a", ":1"), ("PFCOUNT q", ":1"), ("SET q x", "+OK")]);
     node.check(&[("PFCOUNT q", "-WRONGTYPE Key is not a valid HyperLogLog string value.")]);
 }
-
-#[test]
-fn a_command_on_a_large_key_is_refused_if_the_disk_lacks_the_room_for_its_commit() {
-    let mut fixture = Fixture::new(None);
-    for field in 0..2_000 {
-        fixture.send(&format!("HSET large {field} value"));
-    }
-    fixture.check(&[("HSET small a 1", ":1")]);
-    fixture.shared.bulk_write_len_max = Some(0);
-    for command in
-        ["RENAME large b", "COPY large b", "EXPIRE large 9", "PERSIST large", "DEL small large"]
-    {
-        assert!(fixture.send(command).starts_with("-MISCONF the disk lacks the room"), "{command}");
-    }
-    fixture.check(&[
-        ("HLEN large", ":2000"),
-        ("TTL large", ":-1"),
-        ("HDEL large 0 1", ":2"),
-        ("DEL small", ":1"),
-    ]);
-    fixture.shared.bulk_write_len_max = Some(1 << 20);
-    fixture.check(&[("DEL large", ":1")]);
-}
