@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use kv_config::resolve::is_outage;
 use kv_config::{Seed, SeedPlace};
 use kv_store::Replica;
 use rumormill::{Instant, Node};
@@ -100,7 +101,12 @@ impl SeedWait {
         let named = names.hosts().map(|host| (host.text().to_owned(), host.addresses().clone()));
         // A deployment may name a cell that does not exist. So a name without an address counts only while its first
         // lookup runs, or if the node has no address of any seed.
-        let has_address = !addrs.is_empty() || names.hosts().any(|it| has_resolved(own, it));
+        // The node's own address may come from `/etc/hosts`, so it counts only while DNS answers.
+        let is_dns_down = names.hosts().filter_map(HostName::error).any(is_outage);
+        let counts =
+            |addr: &SocketAddr| !(is_own_host_name(own, *addr) || is_dns_down && *addr == own);
+        let has_address = addrs.iter().any(counts)
+            || names.hosts().any(|host| is_lan(host) || host.addresses().first.iter().any(counts));
         let is_pending =
             |text: &str| names.hosts().any(|it| it.text() == text && it.error().is_none());
         let awaited = fixed.chain(named).filter_map(|(text, found)| {
@@ -153,14 +159,10 @@ const fn is_own_host_name(own: SocketAddr, addr: SocketAddr) -> bool {
     addr.ip().is_loopback() && !own.ip().is_loopback() && addr.port() == own.port()
 }
 
-/// Returns whether a name shows that lookups work.
-///
-/// The host's own entry does not show that, because it also answers while DNS is down. A search of the local network counts
-/// even if it has found nobody, because it cannot find the node itself, and the first node would otherwise never start.
-fn has_resolved(own: SocketAddr, host: &HostName) -> bool {
-    let is_lan = |seed: Seed| matches!(seed.place, SeedPlace::Lan { .. });
-    host.addresses().first.iter().any(|&addr| !is_own_host_name(own, addr))
-        || host.text().parse().is_ok_and(is_lan)
+/// Returns whether a seed is a search of the local network. Such a seed counts as resolved even if it has found nobody,
+/// because it cannot find the node itself, and the first node would otherwise never start.
+fn is_lan(host: &HostName) -> bool {
+    host.text().parse().is_ok_and(|seed: Seed| matches!(seed.place, SeedPlace::Lan { .. }))
 }
 
 #[cfg(test)]
@@ -183,7 +185,12 @@ mod tests {
         let mut seeds = SeedNames::default();
         seeds.replace(names.iter().map(|&(text, addrs)| {
             let addrs: Vec<SocketAddr> = addrs.iter().map(|it| it.parse().unwrap()).collect();
-            let answer = if addrs.is_empty() { Err("no such name".to_owned()) } else { Ok(addrs) };
+            let error = if text == "outage" {
+                "Temporary failure in name resolution"
+            } else {
+                "no such name"
+            };
+            let answer = if addrs.is_empty() { Err(error.to_owned()) } else { Ok(addrs) };
             HostName::new(text.to_owned(), move || answer.clone().map(Addresses::from))
         }));
         seeds.poll(&node, Instant::ZERO, &|lookup| lookup());
@@ -200,6 +207,10 @@ mod tests {
         assert_eq!(awaited(&[("nodes", &[]), ("cell", &[])], &[], &[]), ["nodes", "cell"]);
         assert!(awaited(&[("nodes", &["10.0.0.1:7946"]), ("cell", &[])], &[], &[]).is_empty());
         assert_eq!(awaited(&[("own-host", &["127.0.1.1:7946"]), ("b", &[])], &[], &[]), ["b"]);
+        assert_eq!(
+            awaited(&[("own-host", &["10.0.0.1:7946"]), ("outage", &[])], &[], &[]),
+            ["outage"]
+        );
         assert!(awaited(&[("lan", &[])], &[], &[]).is_empty());
         assert!(awaited(&[("nodes:7946", &[])], &[], &["nodes"]).is_empty());
     }

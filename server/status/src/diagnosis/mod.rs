@@ -43,7 +43,7 @@ pub const LACKS_REFUSED_KEYS: &str =
     "the store lacks keys of other nodes, because it or the store that it has loaded was full";
 /// The fix for [`LACKS_REFUSED_KEYS`].
 pub const REFUSED_KEYS_FIX: &str = "delete keys, and the missing ones then arrive. If the nodes that had them are gone for good, \
-    run `kv-demo forget NAME` here";
+    run `kv-demo forget NAME` for each dead node at every node with this warning, starting with the one that was full";
 /// The words with which a node refuses to forward a request to a server in `--cell`.
 pub const OTHER_CELL: &str = "it belongs to another cell than the one that this node uses. List the servers of only one \
      cell in --cell, and restart the node";
