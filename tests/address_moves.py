@@ -35,6 +35,7 @@ def retired_seed(context: Context) -> None:
     one.expect_identity("one", "10.88.0.1:7946")
     for host in two, three:
         host.start("--join", "10.77.0.1")
+    one.forget_seed("10.88.0.200", live=3)
     expect_cluster(one, two, three)
 
 

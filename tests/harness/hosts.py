@@ -75,6 +75,12 @@ class Host:
     def expect_identity(self, name: str, address: str) -> None:
         expect(self.identity() == (name, address), f"the member is not {name} at {address}:", self.identity())
 
+    def forget_seed(self, seed: str, live: int) -> None:
+        """Ends a new store's wait for a silent seed, once the node counts this many members as live."""
+        wait_until(lambda: self.view()["live"] == live, "the other nodes have joined")
+        forgotten = self.cli("forget", seed)
+        expect(forgotten.ok, "the seed is not awaited:", forgotten)
+
     def wait_for_log(self, text: str) -> None:
         wait_until(lambda: text in self.member.log(latest_run=True), f"host {self.number} logs {text!r}")
 

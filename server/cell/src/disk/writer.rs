@@ -239,7 +239,7 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
         match (self.is_deleted.swap(is_deleted, Ordering::Relaxed), is_deleted) {
             (false, true) => tracing::error!("{path}: {FILES_DELETED}"),
             (true, false) => {
-                tracing::info!("{path}: the files are back, so writes are accepted again")
+                tracing::info!("{path}: the files are back, so writes are accepted again");
             }
             _ => {}
         }
