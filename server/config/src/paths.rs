@@ -42,7 +42,7 @@ impl From<PathError> for clap::Error {
 }
 
 /// Expands a path from the command line or from a variable. As in a shell, `~` is this user's home directory, and `~NAME` is
-/// that of the user NAME, if there is such a user.
+/// the home directory of the user NAME, if there is such a user.
 ///
 /// # Errors
 ///

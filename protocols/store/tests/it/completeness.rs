@@ -1,4 +1,4 @@
-//! What a store learns about the keys that it lacks: from complete stores, from full stores, and from fetches that stall.
+//! Tests of how a store learns that it lacks keys: from complete stores, from full stores, and from fetches that stall.
 
 use kv_store::{Completeness, Limits, Store};
 
