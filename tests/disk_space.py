@@ -141,6 +141,22 @@ def cleanup_on_nearly_full_disk(context: Context) -> None:
     expect(node.put("/kv/key", "x").ok, "the node refuses writes:", node.get("/readyz"))
 
 
+def rename_on_nearly_full_disk(context: Context) -> None:
+    """A node renames a large hash and goes on, though its disk has no space for a second copy of that hash."""
+    disk = mount_disk(context)
+    node = context.node("a", data_dir=disk / "a")
+    node.wait_ready()
+    with node.redis() as redis:
+        for first in range(0, 6_000, 200):
+            redis.pipeline([("HSET", "old", str(field), "x" * 2_100) for field in range(first, first + 200)])
+        leave_free(disk, 18 * MIB)
+        # The node looks at the free space after each commit.
+        redis.call("SET", "before", "x")
+        redis.call("RENAME", "old", "new")
+        expect(redis.call("HLEN", "new") == 6_000, "fields are lost")
+    expect(node.put("/kv/key", "x").ok, "the node refuses writes:", node.get("/readyz"))
+
+
 def cell_files_shrink(context: Context) -> None:
     """A server's files are under 100 MiB after all keys were deleted and the server was restarted."""
     cell = context.cell(["a"]).start()
@@ -189,6 +205,7 @@ if __name__ == "__main__":
         recover_on_half_full_disk,
         first_start_on_full_disk,
         cleanup_on_nearly_full_disk,
+        rename_on_nearly_full_disk,
         cell_files_shrink,
         node_files_shrink,
         add_arguments=add_arguments,
