@@ -1,12 +1,14 @@
-//! Limits of streams that peers open.
+//! Limits of streams that peers open, and the order of a stream's inputs.
 
 use std::net::SocketAddr;
 
-use crate::util::{Cluster, name};
+use crate::util::{Cluster, addr, exchange, name};
 use bytes::Bytes;
-use rumormill::wire::message::PushPullHeader;
+use rumormill::wire::message::{PushPullHeader, WireState};
 use rumormill::wire::stream::StreamError;
-use rumormill::{Channel, Config, Delivery, SendError, StreamId, StreamInput};
+use rumormill::{
+    Channel, Config, Delivery, EventKind, Output, SendError, StreamFailure, StreamId, StreamInput,
+};
 
 /// A push/pull request from a stranger, answered with the blob of channel 0.
 fn request(cluster: &mut Cluster, port: u16) -> (StreamId, Result<(), StreamError>) {
@@ -71,4 +73,29 @@ fn the_buffered_bytes_are_reported_until_their_stream_ends() {
     assert!(result.is_ok() && cluster.node(0).gauges().stream_bytes() >= 1_000);
     let _ = cluster.act(0, |node, now| node.handle_stream(now, stream, StreamInput::Failed));
     assert_eq!(cluster.node(0).gauges().stream_bytes(), 0);
+}
+
+/// Lets a node join, and passes it `input` after it has handed out its request, but before that request counts as written.
+fn join_with_early(input: StreamInput<'_>) -> Vec<EventKind> {
+    let mut cluster = Cluster::new(1, &Config::memberlist());
+    let output = cluster.act(0, |node, now| {
+        node.join(now, &[addr(1)]);
+        node.poll_output(&mut vec![0; 65_536])
+    });
+    let Output::Connect { stream, .. } = output else { panic!("{output:?}") };
+    for input in [StreamInput::Connected, input] {
+        let _ = cluster.act(0, |node, now| node.handle_stream(now, stream, input));
+    }
+    cluster.facts(0)
+}
+
+#[test]
+fn an_answer_or_a_hangup_may_overtake_the_report_of_the_write() {
+    let answer = exchange(&[(1, 1, WireState::ALIVE)], false);
+    let facts = join_with_early(StreamInput::Bytes(&answer));
+    assert!(facts.iter().any(|it| matches!(it, EventKind::SeedReached { .. })), "{facts:?}");
+    let facts = join_with_early(StreamInput::Closed);
+    let is_hangup =
+        |it: &_| matches!(it, EventKind::SeedFailed { reason: StreamFailure::HungUp, .. });
+    assert!(facts.iter().any(is_hangup), "{facts:?}");
 }

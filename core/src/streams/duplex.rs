@@ -8,7 +8,7 @@
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use super::open::{Framing, Phase};
+use super::open::{Framing, Phase, Stream};
 use super::{Role, Streams};
 use crate::context::Context;
 use crate::identity::StreamId;
@@ -62,7 +62,7 @@ impl Streams {
 
     /// Returns whether all outgoing bytes of the stream have been handed to the runtime.
     pub(crate) fn is_flushed(&self, id: StreamId) -> bool {
-        self.open.get(&id).is_some_and(|it| it.written + it.in_flight == it.outgoing.len())
+        self.open.get(&id).is_some_and(Stream::is_flushed)
     }
 
     /// Continues to write after the network has taken a chunk.

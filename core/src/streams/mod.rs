@@ -55,7 +55,8 @@ const STRANGER_REPORT_INTERVAL: Duration = Duration::from_secs(10);
 pub enum StreamInput<'a> {
     /// The stream that we asked for is open.
     Connected,
-    /// Bytes were received. They may be split into chunks at any point.
+    /// Bytes were received. They may be split into chunks at any point, and an answer may come before the
+    /// [`Written`](Self::Written) of its request.
     Bytes(&'a [u8]),
     /// The bytes of the last [`Output::Write`](crate::Output::Write) have been written to the socket.
     Written,
@@ -130,7 +131,7 @@ impl Streams {
                 }
                 self.start_writing(cx, id);
             }
-            (StreamInput::Bytes(bytes), Phase::Reading | Phase::Waiting) => {
+            (StreamInput::Bytes(bytes), _) if stream.expects_bytes() => {
                 match self.on_bytes(cx, id, bytes) {
                     Ok(Progress::Incomplete) => {}
                     Ok(Progress::Complete) => return StreamOutcome::MessageComplete,
@@ -141,7 +142,7 @@ impl Streams {
             (StreamInput::Closed, Phase::Reading) if stream.inbox.is_empty() => {
                 self.close(cx, id);
             }
-            (StreamInput::Closed, Phase::Reading | Phase::Waiting) => {
+            (StreamInput::Closed, _) if stream.expects_bytes() => {
                 let failure = match stream.inbox.is_empty() {
                     true => StreamFailure::HungUp,
                     false => StreamFailure::Answer(StreamError::Unfinished),

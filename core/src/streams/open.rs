@@ -37,6 +37,23 @@ impl Stream {
         self.framing.is_none().then_some(self.deadline)
     }
 
+    /// Returns whether the runtime has been given all outgoing bytes.
+    pub(super) const fn is_flushed(&self) -> bool {
+        self.written + self.in_flight == self.outgoing.len()
+    }
+
+    /// Returns whether the peer's request or answer is due.
+    pub(super) const fn expects_bytes(&self) -> bool {
+        match self.phase {
+            Phase::Reading | Phase::Waiting => true,
+            // If a runtime reads and writes on two threads, a quick answer can overtake the report of the last write.
+            Phase::Writing => {
+                !matches!(self.role, Role::Message | Role::Serve) && self.is_flushed()
+            }
+            Phase::Connecting | Phase::AwaitingVerdict => false,
+        }
+    }
+
     /// Sets the deadline for the next phase. Pings and name queries keep the fixed deadline that they started with.
     fn extend(&mut self, deadline: Instant) {
         if !matches!(self.role, Role::Ping { .. } | Role::Check { .. } | Role::NameQuery) {
