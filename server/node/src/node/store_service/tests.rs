@@ -1,11 +1,12 @@
 //! Tests of the way from the store to the disk, in which the test decides when the disk syncs.
 
-use kv_store::{CollectionKind, Element, ElementUpdate};
+use kv_store::{CollectionKind, Completeness, Element, ElementUpdate};
 use rumormill::{Identity, Params};
 
 use super::handoff::DISK_GRACE;
 use super::*;
 use crate::disk::Fsync;
+use crate::node::gate::StartupProgress;
 use crate::node::simulation::disk::MemoryDisk;
 
 const START: Time = Time { now: Instant::ZERO, wall_ms: 1_000_000 };
@@ -236,4 +237,25 @@ fn changes_merge_in_the_store_while_the_disk_is_behind() {
     assert!(turns > 1 && fixture.service.acknowledgeable() == awaited);
     let saved = fixture.disk.read_store().unwrap();
     assert!((0..200).all(|key| saved.get(&[key]).unwrap()[0] == 2));
+}
+
+#[test]
+fn a_new_cache_is_complete_only_once_the_waiting_store_that_it_has_met_waits_no_more() {
+    let mut fixture = Fixture::new(None);
+    let now = fixture.time.into();
+    let mut gate = Gate::Exempt { was_complete: false, awaited: None };
+    fixture.service.replica.set_completeness(now, Completeness::Fresh);
+    let own = Origin { name: b"b"[..].into(), generation: 1 };
+    let mut peer = Replica::new(Store::new(own, Limits::default(), [8; 16]), [8; 16]);
+    peer.set_completeness(now, Completeness::Waiting);
+    let mut is_complete =
+        |fixture: &mut Fixture| gate.try_open(&mut fixture.service.replica, StartupProgress::Over);
+    fixture.exchange(&mut peer);
+    assert!(!is_complete(&mut fixture));
+    // The waiting node may only be restarting.
+    fixture.service.replica.set_members(now, []);
+    assert!(!is_complete(&mut fixture));
+    peer.set_completeness(now, Completeness::Fresh);
+    fixture.exchange(&mut peer);
+    assert!(is_complete(&mut fixture));
 }
