@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::util::{Cluster, addr, name};
+use crate::util::{Accuse, Cluster, accusation, addr, alive, name, still};
 use bytes::Bytes;
 use rumormill::wire::stream::StreamError;
 use rumormill::{Channel, Config, EventKind, Key, Keyring, StreamFailure};
@@ -355,4 +355,19 @@ fn two_nodes_with_one_name_are_reported_and_the_first_keeps_it() {
     );
     assert_eq!(cluster.node(0).stats().conflicts, 3);
     assert_eq!(cluster.node(0).member(name(1).as_bytes()).unwrap().addr, addr(1));
+}
+
+#[test]
+fn the_unknown_suspects_of_a_seed_are_reported_up_to_a_limit() {
+    let mut cluster = Cluster::new(2, &still(Config::memberlist()));
+    for index in 2..22 {
+        cluster.hear(1, index, &alive(index, |_| {}));
+        cluster.hear(1, index, &accusation(Accuse::Suspect, index, 1, 1));
+    }
+    cluster.hear(0, 2, &alive(2, |_| {}));
+    cluster.act(0, |node, now| node.join(now, &[addr(1)]));
+    cluster.run_for(Duration::from_millis(100));
+    let suspects = cluster.node(0).unknown_suspects();
+    assert_eq!((suspects.len(), cluster.node(0).members().count()), (16, 3));
+    assert!(suspects.iter().all(|it| cluster.node(0).member(it.name.as_bytes()).is_none()));
 }

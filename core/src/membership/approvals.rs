@@ -11,22 +11,18 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use bytes::Bytes;
-
 use super::Membership;
 use super::claim::{Claim, OwnedClaim};
 use super::exchange::StateExchange;
 use super::local_node::LocalNode;
-use super::member::MemberState;
 use super::statements::Approval;
 use crate::context::Context;
-use crate::event::{EventKind, RemoteMember};
+use crate::event::EventKind;
 use crate::hash::Keyed;
 use crate::identity::{AskId, NodeName};
 use crate::streams::Streams;
 use crate::time::Instant;
-use crate::wire::message::{NodeAddr, NodeState};
-use crate::wire::stream::{Inbox, PushPull, StreamMessage};
+use crate::wire::stream::{Inbox, StreamMessage};
 
 /// Time within which the application must answer a request for approval. A missing answer counts as a refusal.
 pub const ASK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -223,7 +219,11 @@ impl Approvals {
             ask,
             peer: exchange.peer,
             seed: exchange.seed(),
-            members: remote_members(&list, |port| me.port_or_own(&cx.params, port)),
+            members: list
+                .nodes()
+                .filter_map(|it| me.remote_member(&cx.params, &it))
+                .take(ASK_MEMBERS_MAX)
+                .collect(),
             total: list.node_count(),
         };
         cx.emit(fact);
@@ -338,20 +338,6 @@ impl Membership {
             self.apply_claim(cx, streams, &claim.as_claim(), Approval::Needed);
         }
     }
-}
-
-/// Converts the first members of a peer's list for the application. Skips invalid entries, as the merge does.
-fn remote_members(list: &PushPull<'_>, port_or_own: impl Fn(u16) -> u16) -> Vec<RemoteMember> {
-    let member = |node: NodeState<'_>| {
-        let alive = &node.alive;
-        Some(RemoteMember {
-            name: NodeName::new(&*alive.node).ok()?,
-            addr: NodeAddr::from_wire(&alive.addr, port_or_own(alive.port))?.socket_addr(),
-            state: MemberState::from_wire(node.state)?,
-            meta: Bytes::copy_from_slice(&alive.meta),
-        })
-    };
-    list.nodes().filter_map(member).take(ASK_MEMBERS_MAX).collect()
 }
 
 #[cfg(test)]

@@ -7,14 +7,17 @@
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
+use bytes::Bytes;
+
 use super::Membership;
 use super::claim::Claim;
-use super::member::MemberId;
+use super::member::{MemberId, MemberState};
 use super::table::Record;
 use super::updates::Update;
 use crate::config::Params;
 use crate::context::Context;
 use crate::errors::MetaError;
+use crate::event::RemoteMember;
 use crate::identity::{BootEpoch, Identity, Incarnation, NodeName, SeqNo, Zone};
 use crate::time::Instant;
 use crate::wire::message::{NodeAddr, NodeState, Ping, Source, Versions, WireState};
@@ -59,6 +62,21 @@ impl LocalNode {
     pub(crate) fn port_or_own(&self, params: &Params, port: u16) -> u16 {
         let is_shared = params.protocol_version < PORTS_SINCE;
         if port == 0 || is_shared { self.addr.port } else { port }
+    }
+
+    /// Converts a record in a peer's list for the application. Returns `None` for an invalid record, which the merge skips too.
+    pub(super) fn remote_member(
+        &self,
+        params: &Params,
+        node: &NodeState<'_>,
+    ) -> Option<RemoteMember> {
+        let (alive, port) = (&node.alive, self.port_or_own(params, node.alive.port));
+        Some(RemoteMember {
+            name: NodeName::new(&*alive.node).ok()?,
+            addr: NodeAddr::from_wire(&alive.addr, port)?.socket_addr(),
+            state: MemberState::from_wire(node.state)?,
+            meta: Bytes::copy_from_slice(&alive.meta),
+        })
     }
 
     /// Creates a ping from this node to a member.

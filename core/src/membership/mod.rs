@@ -49,12 +49,14 @@ pub(crate) mod steady;
 pub(crate) mod table;
 pub(crate) mod updates;
 
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
 
 use crate::config::Params;
 use crate::context::Context;
+use crate::event::RemoteMember;
 use crate::time::Instant;
 use anti_entropy::AntiEntropy;
 use approvals::Approvals;
@@ -104,6 +106,8 @@ pub(crate) struct Membership {
 
     // Exchanges of state.
     seeds: Seeds,
+    /// The suspects of the last seed that has answered, as far as this node did not know them then.
+    unknown_suspects: Vec<RemoteMember>,
     healer: Healer,
     anti_entropy: AntiEntropy,
     channel_states: ChannelStates,
@@ -149,6 +153,7 @@ impl Membership {
             source_addresses: SourceAddresses::default(),
             approvals: Approvals::new(rng_seed),
             seeds: Seeds::default(),
+            unknown_suspects: Vec::new(),
             healer: Healer::default(),
             anti_entropy: AntiEntropy::default(),
             channel_states: ChannelStates::default(),

@@ -87,7 +87,13 @@ pub fn redis_of_cell(node: &Node) -> Option<SocketAddr> {
 /// elections.
 #[must_use]
 pub fn is_node(member: &Member<'_>) -> bool {
-    member.takes_envelopes() && OTHERS.iter().all(|tag| member.tag(tag).is_none())
+    member.takes_envelopes() && may_be_node(member.meta)
+}
+
+/// Whether a member's metadata lacks the tags that mark the members other than nodes.
+#[must_use]
+pub fn may_be_node(meta: &[u8]) -> bool {
+    OTHERS.iter().all(|tag| rumormill::Tags::of(meta).get(tag).is_none())
 }
 
 /// Whether a member announces that it is a node, but no cache. Caches must not evict the keys of such a node.

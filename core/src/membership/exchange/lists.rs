@@ -10,7 +10,7 @@ use core::net::SocketAddr;
 
 use super::{Side, StateExchange};
 use crate::context::Context;
-use crate::event::EventKind;
+use crate::event::{EventKind, RemoteMember};
 use crate::identity::{Channel, SeqNo};
 use crate::membership::Membership;
 use crate::membership::anti_entropy::BULK_MIN;
@@ -25,7 +25,10 @@ use crate::time::Instant;
 use crate::wire::message::{NodeAddr, NodeState, PushPullHeader, Versions, WireState};
 use crate::wire::stream::{PushPull, StreamError, USER_STATE_MAX};
 use crate::wire::tags::takes_envelopes;
-use crate::wire::{Full, Sink, encoded, sections};
+use crate::wire::{Full, META_LEN_MAX, Sink, encoded, sections};
+
+/// Maximum number of a seed's suspects that are remembered for the application.
+const UNKNOWN_SUSPECTS_MAX: usize = 16;
 
 /// Maximum number of members that we suspect and notify because one difference lists them as dead.
 ///
@@ -251,10 +254,26 @@ impl Membership {
                 cx.stats.heals_answered += u64::from(purpose == ExchangePurpose::Heal);
                 if let Some(seed) = exchange.seed() {
                     self.seeds.remove(seed);
+                    self.note_unknown_suspects(cx, list);
                     self.seed_answered(cx, seed);
                 }
             }
         }
+    }
+
+    /// Remembers the suspects in a seed's list that the merge has dropped, because only an alive statement adds a member.
+    fn note_unknown_suspects(&mut self, cx: &Context, list: &PushPull<'_>) {
+        let suspects = list.nodes().filter(|node| {
+            node.state == WireState::SUSPECT
+                && node.alive.meta.len() <= META_LEN_MAX
+                && self.table.find(&node.alive.node).is_none()
+        });
+        let suspects = suspects.filter_map(|node| self.me.remote_member(&cx.params, &node));
+        self.unknown_suspects = suspects.take(UNKNOWN_SUSPECTS_MAX).collect();
+    }
+
+    pub(crate) fn unknown_suspects(&self) -> &[RemoteMember] {
+        &self.unknown_suspects
     }
 
     pub(crate) fn check_versions(

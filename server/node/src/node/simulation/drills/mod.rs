@@ -19,7 +19,7 @@ use super::story::Story;
 /// Number of drills that each seed runs.
 const DRILLS_PER_SEED: usize = 3;
 
-const DRILLS: [Story; 28] = [
+const DRILLS: [Story; 29] = [
     Fleet::silence_newcomer,
     Fleet::leave_beside_faulty_disk,
     Fleet::boot_before_network,
@@ -48,6 +48,7 @@ const DRILLS: [Story; 28] = [
     Fleet::start_with_wrong_clock,
     Fleet::join_half_loaded_node,
     Fleet::resume_load_without_source,
+    Fleet::start_beside_suspect,
 ];
 
 /// The kinds of seeds through which a node finds even a peer that is not ready.

@@ -1,6 +1,7 @@
 //! Drills in which a starting node and its peers answer each other late or never.
 
 use kv_config::names;
+use rumormill::MemberState;
 use rumormill_sim::Ratio;
 
 use super::super::checks::{Verdict, require};
@@ -88,6 +89,26 @@ impl Fleet {
             require!(self.serves(newcomer), "machine {newcomer} refuses clients after `forget`");
             self.reached.insert(Rule::Forget);
         }
+        self.recover()
+    }
+
+    /// Starts a newcomer while its only seed, the server, wrongly suspects the only other node.
+    pub(super) fn start_beside_suspect(&mut self) -> Verdict {
+        self.narrow_plan(&[1], &[Seeds::Server], HALF);
+        self.found_with_keys()?;
+        let (server, addr) = (self.cluster.server.unwrap(), self.cluster.machines[0].addr);
+        self.begin_fault_for(Fault::CutOff(0), 60 * SECOND);
+        self.world.run_until(30 * SECOND, |world| {
+            world.node(server).unwrap().members_at(addr).any(|it| it.state == MemberState::Suspect)
+        });
+        self.begin_fault_for(Fault::CutOff(0), SECOND / 2);
+        let newcomer = self.add_machine();
+        self.start(newcomer);
+        self.pass(SECOND / 4)?;
+        require!(
+            !self.serves(newcomer),
+            "machine {newcomer} has founded a cluster beside a suspect"
+        );
         self.recover()
     }
 
