@@ -61,6 +61,7 @@ pub(crate) struct BulkWrites {
     /// repeating the command.
     pub(crate) next: RowId,
     pub(crate) pace: usize,
+    pub(crate) is_paused: bool,
     /// Number of elements that queued writes have written so far.
     pub(crate) progress: u64,
     /// Estimated memory of elements that are about to be deleted, in bytes.
@@ -74,6 +75,7 @@ impl Default for BulkWrites {
             sources: BTreeMap::new(),
             next: RowId(0),
             pace: PACE,
+            is_paused: false,
             progress: 0,
             pending_delete_bytes: 0,
         }

@@ -17,7 +17,7 @@ pub(crate) struct RequestedExpiry {
     pub(crate) expires: u64,
     /// True if the expiry applies only to a value without one.
     pub(crate) is_default: bool,
-    /// The expiries that this command and the earlier ones have replaced, latest first. Unused places hold 0.
+    /// The expiries that this command and the earlier ones have replaced, latest first. Unused entries hold 0.
     pub(crate) replaced: [u64; REPLACED_MAX],
 }
 

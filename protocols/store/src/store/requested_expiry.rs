@@ -34,7 +34,7 @@ impl Store {
         }
         let present = self.expires(key).unwrap_or_else(|| self.collections(key).next()?.end());
         let expiries = &mut self.requested_expiries;
-        let mut replaced = expiries.get(key).map(|said| said.replaced).unwrap_or_default();
+        let mut replaced = expiries.get(key).map(|requested| requested.replaced).unwrap_or_default();
         // A part without an expiry is never recognised. It may belong to a key that was deleted and created again, and
         // the old key's expiry would then delete it.
         if let Some(present) = present.filter(|&present| present != expires) {
@@ -53,8 +53,8 @@ impl Store {
     pub(super) fn repeat_expiry(&mut self, item_key: &[u8], item: &mut Item) {
         // An expiry of a hash applies to all fields.
         let key = Element::owner(item_key);
-        let Some(&said) = self.requested_expiries.get(key) else { return };
-        let RequestedExpiry { at, expires, is_default, replaced } = said;
+        let Some(&requested) = self.requested_expiries.get(key) else { return };
+        let RequestedExpiry { at, expires, is_default, replaced } = requested;
         let clock_ms = self.now.wall_ms;
         let is_older = item.has_missed_expiry(clock_ms, at, expires)
             && !(is_default && item.expires(clock_ms) != 0);

@@ -147,7 +147,7 @@ fn readers_and_later_writes_find_each_element_as_if_all_had_been_written_at_once
         if seed % 2 == 0 {
             finish(at(ms), &mut slow);
         } else {
-            slow.store_mut().finish_bulk_writes();
+            slow.store_mut().finish_bulk_writes(|_| ());
             assert!(!slow.store().has_bulk_writes());
         }
         assert_eq!(view(quick.store()), view(slow.store()), "seed {seed}");

@@ -129,21 +129,54 @@ fn no_step_of_a_bulk_write_reaches_the_disk_or_a_peer_before_its_commit() {
 }
 
 #[test]
-fn a_nearly_full_disk_takes_a_bulk_write_in_parts_and_the_reply_waits_for_the_last() {
+fn a_nearly_full_disk_takes_a_bulk_write_in_steps_and_the_reply_waits_for_the_last() {
     let mut fixture = Fixture::new(Some(Fsync::Always));
     fixture.disk.nearly_fill();
+    let before = fixture.disk.sync();
     fixture.begin_rename();
     fixture.run_turn(1);
     let awaited = fixture.service.awaited_change().unwrap();
     while fixture.service.store().has_bulk_writes() {
-        fixture.sync();
-        assert_ne!(count_saved_members(&fixture.disk), [WHOLE, 0]);
-        assert!(fixture.service.acknowledgeable() < awaited);
         fixture.run_turn(1);
     }
+    let last = fixture.disk.sync();
+    assert!(last - before >= u64::from(MEMBERS));
+    fixture.service.on_saved(last - 1, None);
+    assert!(fixture.service.acknowledgeable() < awaited);
     fixture.sync();
     assert_eq!(count_saved_members(&fixture.disk), [0, WHOLE]);
     assert_eq!(fixture.service.acknowledgeable(), awaited);
+}
+
+#[test]
+fn a_bulk_write_takes_no_step_while_the_disk_is_behind() {
+    let mut fixture = Fixture::new(Some(Fsync::Everysec));
+    fixture.disk.nearly_fill();
+    fixture.begin_rename();
+    let count_steps = |fixture: &mut Fixture| {
+        let before = fixture.service.store().bulk_progress();
+        (0..5).for_each(|_| fixture.run_turn(1));
+        fixture.service.store().bulk_progress() - before
+    };
+    assert_eq!([count_steps(&mut fixture), count_steps(&mut fixture)], [1, 0]);
+    fixture.sync();
+    assert_eq!(count_steps(&mut fixture), 1);
+}
+
+#[test]
+fn an_aborted_leave_gives_a_nearly_full_disk_single_steps_and_does_not_count_on_them() {
+    for fsync in [Fsync::Always, Fsync::Everysec, Fsync::No] {
+        let mut fixture = Fixture::new(Some(fsync));
+        fixture.disk.nearly_fill();
+        fixture.begin_rename();
+        fixture.service.start_handoff(fixture.time.now);
+        fixture.sync();
+        let before = fixture.disk.sync();
+        let outcome = fixture.service.finish_handoff(fixture.time.now, DISK_GRACE);
+        assert!(outcome.may_lose_keys() && !outcome.was_held_up_by_disk(), "{fsync:?}");
+        assert!(fixture.disk.sync() - before >= u64::from(MEMBERS), "{fsync:?}");
+        assert_eq!(count_saved_members(&fixture.disk), [0, WHOLE], "{fsync:?}");
+    }
 }
 
 #[test]
@@ -154,7 +187,7 @@ fn a_node_with_a_failing_disk_hands_out_a_bulk_write_after_its_last_step() {
     fixture.service.on_saved(0, Some(StoreFault::FULL));
     fixture.exchange(&mut peer);
     assert_eq!(count_members(peer.store()), [WHOLE, 0]);
-    fixture.service.replica.store_mut().finish_bulk_writes();
+    fixture.service.replica.store_mut().finish_bulk_writes(|_| ());
     fixture.exchange(&mut peer);
     fixture.exchange(&mut peer);
     assert_eq!(count_members(peer.store()), [0, WHOLE]);

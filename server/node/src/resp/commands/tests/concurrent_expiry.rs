@@ -81,7 +81,7 @@ fn a_field_that_overtakes_a_new_expiry_of_its_large_hash_expires_with_the_hash()
     }
     let run_at = |nodes: &mut [Fixture; 2], index: usize, command| {
         nodes[index].check(&[(command, ":1")]);
-        nodes[index].replica.store_mut().finish_bulk_writes();
+        nodes[index].replica.store_mut().finish_bulk_writes(|_| ());
     };
     run_at(&mut nodes, 0, "EXPIREAT k 5000");
     Fixture::exchange(&mut nodes);
