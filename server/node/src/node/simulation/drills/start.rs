@@ -92,7 +92,7 @@ impl Fleet {
         self.recover()
     }
 
-    /// Starts a newcomer while its only seed, the server, wrongly suspects the only other node.
+    /// Starts one or two newcomers while their only seed, the server, wrongly suspects the only other node.
     pub(super) fn start_beside_suspect(&mut self) -> Verdict {
         self.narrow_plan(&[1], &[Seeds::Server], HALF);
         self.found_with_keys()?;
@@ -101,14 +101,15 @@ impl Fleet {
         self.world.run_until(30 * SECOND, |world| {
             world.node(server).unwrap().members_at(addr).any(|it| it.state == MemberState::Suspect)
         });
-        self.begin_fault_for(Fault::CutOff(0), SECOND / 2);
-        let newcomer = self.add_machine();
-        self.start(newcomer);
-        self.pass(SECOND / 4)?;
-        require!(
-            !self.serves(newcomer),
-            "machine {newcomer} has founded a cluster beside a suspect"
-        );
+        self.begin_fault_for(Fault::CutOff(0), SECOND);
+        let newcomers: Vec<_> = (0..*self.chance.pick(&[1, 2])).map(|_| self.add_machine()).collect();
+        for &newcomer in &newcomers {
+            self.start(newcomer);
+        }
+        self.pass(SECOND * 3 / 4)?;
+        for newcomer in newcomers {
+            require!(!self.serves(newcomer), "machine {newcomer} has founded a cluster beside a suspect");
+        }
         self.recover()
     }
 
