@@ -519,7 +519,7 @@ impl Replica {
         if let Some(full_at) = fetch.full_at {
             let origins = &self.store.origins;
             let offered = coverage.cover.iter().map(|&(it, number)| (origins.get(it).id, number));
-            self.refusals.add(fetch.refused_count, &offered.collect());
+            self.refusals.add(fetch.refused_count, &fetch.from, &offered.collect());
             return self.pause_fetching(now, &fetch.from, full_at, fetch.refused_len);
         }
         // Adopting a coverage costs a commit, so a fetch that has brought no new number skips that step.

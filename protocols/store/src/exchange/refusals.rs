@@ -15,14 +15,16 @@ pub(super) struct Refusals {
     count: u64,
     /// The writes that the store must have before the skipped keys are known to have arrived.
     missing: VersionVector,
+    /// The member from which the last incomplete fetch has come.
+    holder: Option<Box<[u8]>>,
     /// The member that this store has loaded, for as long as that member still lacks keys itself.
     source: Option<Box<[u8]>>,
 }
 
 impl Refusals {
-    /// Records that a fetch of the writes in `offered` has skipped `count` keys and elements.
-    pub(super) fn add(&mut self, count: u64, offered: &VersionVector) {
-        self.count = count;
+    /// Records that a fetch of the writes that `holder` has `offered` has skipped `count` keys and elements.
+    pub(super) fn add(&mut self, count: u64, holder: &[u8], offered: &VersionVector) {
+        (self.count, self.holder) = (count, Some(holder.into()));
         self.missing.join(offered);
     }
 
@@ -57,6 +59,11 @@ impl Replica {
         self.refusals.count
     }
 
+    /// Iterates over the members from which this store expects the refused keys.
+    pub fn refused_key_holders(&self) -> impl Iterator<Item = &[u8]> {
+        self.refusals.holder.as_deref().into_iter().chain(self.refusals.source.as_deref())
+    }
+
     /// Stops expecting the refused keys, because the member that had them may be gone for good.
     ///
     /// If a live member still has such keys, the next fetch counts them again. A live source that lacks keys stays awaited.
@@ -67,7 +74,7 @@ impl Replica {
     }
 
     pub(super) fn check_refusals(&mut self) {
-        let Refusals { count, missing, source } = &self.refusals;
+        let Refusals { count, missing, source, .. } = &self.refusals;
         if *count > 0 && source.is_none() && self.store.origins.has_all(missing) {
             self.refusals = Refusals::default();
         }

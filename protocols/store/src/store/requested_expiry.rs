@@ -34,7 +34,8 @@ impl Store {
         }
         let present = self.expires(key).unwrap_or_else(|| self.collections(key).next()?.end());
         let expiries = &mut self.requested_expiries;
-        let mut replaced = expiries.get(key).map(|requested| requested.replaced).unwrap_or_default();
+        let mut replaced =
+            expiries.get(key).map(|requested| requested.replaced).unwrap_or_default();
         // A part without an expiry is never recognised. It may belong to a key that was deleted and created again, and
         // the old key's expiry would then delete it.
         if let Some(present) = present.filter(|&present| present != expires) {

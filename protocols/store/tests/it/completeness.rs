@@ -48,6 +48,7 @@ fn a_full_store_and_its_newcomer_report_refused_keys_until_those_arrive() {
     world.partition(&[0, 0, 2]);
     world.run(5_000);
     assert_eq!(refused(&world), [1, 1, 0]);
+    assert_eq!(world.nodes[0].replica.refused_key_holders().collect::<Vec<_>>(), [name(1)]);
 
     // The newcomer meets only one of the two, and has room for all that it is offered.
     world.partition(&[0, 1, 0]);

@@ -12,6 +12,8 @@ use crate::node::simulation::disk::MemoryDisk;
 const START: Time = Time { now: Instant::ZERO, wall_ms: 1_000_000 };
 /// Number of members of the large set. The store writes one member in each step.
 const MEMBERS: u8 = 10;
+/// Number of steps of a rename that are left after the command's own two steps.
+const LATER_STEPS: u64 = MEMBERS as u64 - 2;
 const WHOLE: usize = MEMBERS as usize;
 const NAMES: [Bytes; 2] = [Bytes::from_static(b"old"), Bytes::from_static(b"new")];
 
@@ -140,7 +142,7 @@ fn a_nearly_full_disk_takes_a_bulk_write_in_steps_and_the_reply_waits_for_the_la
         fixture.run_turn(1);
     }
     let last = fixture.disk.sync();
-    assert!(last - before >= u64::from(MEMBERS));
+    assert!(last - before >= LATER_STEPS);
     fixture.service.on_saved(last - 1, None);
     assert!(fixture.service.acknowledgeable() < awaited);
     fixture.sync();
@@ -156,7 +158,8 @@ fn a_bulk_write_takes_no_step_while_the_disk_is_behind() {
     let count_steps = |fixture: &mut Fixture| {
         let before = fixture.service.store().bulk_progress();
         (0..5).for_each(|_| fixture.run_turn(1));
-        fixture.service.store().bulk_progress() - before
+        // A step copies one member and deletes it.
+        (fixture.service.store().bulk_progress() - before) / 2
     };
     assert_eq!([count_steps(&mut fixture), count_steps(&mut fixture)], [1, 0]);
     fixture.sync();
@@ -174,7 +177,7 @@ fn an_aborted_leave_gives_a_nearly_full_disk_single_steps_and_does_not_count_on_
         let before = fixture.disk.sync();
         let outcome = fixture.service.finish_handoff(fixture.time.now, DISK_GRACE);
         assert!(outcome.may_lose_keys() && !outcome.was_held_up_by_disk(), "{fsync:?}");
-        assert!(fixture.disk.sync() - before >= u64::from(MEMBERS), "{fsync:?}");
+        assert!(fixture.disk.sync() - before >= LATER_STEPS, "{fsync:?}");
         assert_eq!(count_saved_members(&fixture.disk), [0, WHOLE], "{fsync:?}");
     }
 }

@@ -102,13 +102,17 @@ impl Fleet {
             world.node(server).unwrap().members_at(addr).any(|it| it.state == MemberState::Suspect)
         });
         self.begin_fault_for(Fault::CutOff(0), SECOND);
-        let newcomers: Vec<_> = (0..*self.chance.pick(&[1, 2])).map(|_| self.add_machine()).collect();
+        let newcomers: Vec<_> =
+            (0..*self.chance.pick(&[1, 2])).map(|_| self.add_machine()).collect();
         for &newcomer in &newcomers {
             self.start(newcomer);
         }
         self.pass(SECOND * 3 / 4)?;
         for newcomer in newcomers {
-            require!(!self.serves(newcomer), "machine {newcomer} has founded a cluster beside a suspect");
+            require!(
+                !self.serves(newcomer),
+                "machine {newcomer} has founded a cluster beside a suspect"
+            );
         }
         self.recover()
     }
