@@ -40,7 +40,6 @@ fn settings_survive_json_toml_and_a_compact_format() {
 #[test]
 fn missing_settings_take_their_defaults() {
     let text = r#"
-        rumor_mode = "matching"
         label = "staging"
         zone = "rack-1"
         probe_interval = "1m30s"
@@ -53,15 +52,22 @@ fn missing_settings_take_their_defaults() {
         probe_interval: Some(Duration::from_secs(90)),
         heal_interval: None,
         repair: Some(Epidemic { stop: Stop::Coin(4), ..Epidemic::DEFAULT }),
-        ..Config::quick()
+        ..Config::default()
     };
     assert_eq!(toml::from_str::<Config>(text).unwrap(), expected);
-    assert_eq!(
-        toml::from_str::<Config>("").unwrap(),
-        Config::memberlist(),
-        "files keep their mode"
-    );
+    assert_eq!(toml::from_str::<Config>("").unwrap(), Config::default());
     assert_eq!(from_value::<Config>(json!({ "heal_interval": null })).unwrap().heal_interval, None);
+}
+
+/// Release 0.2.0 took omitted settings from `Config::memberlist`. These are the lines that the changelog tells its users to add.
+#[test]
+fn two_lines_restore_the_omitted_settings_of_release_0_2_0() {
+    let read = |mode| {
+        let text = format!("rumor_mode = \"{mode}\"\nwait_for_gossip_members = false");
+        toml::from_str::<Config>(&text).unwrap()
+    };
+    assert_eq!(read("classic"), Config::memberlist());
+    assert_eq!(read("matching"), Config::quick());
 }
 
 #[test]
