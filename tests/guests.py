@@ -239,33 +239,45 @@ def alertmanager_with_chats(context: Context) -> None:
     silences_arrive(context, start_chat)
 
 
-def forwarding_is_turned_off(context: Context) -> None:
-    """The flag, the variable and the key of the file each keep a foreign datagram from the other members."""
+def only_the_flag_forwards_unknown_datagrams(context: Context) -> None:
+    """By default, a guest keeps a datagram of an unknown format from the other members, and names the flag once.
+
+    The flag, the variable and the key of the file each make the guest forward such datagrams.
+    """
     require_programs("prometheus-alertmanager", need="PEERS")
     enter_network()
     # Each guest has a host of its own, so that no other guest could be the one that serves the host.
-    hosts = [Alertmanager(context, f"host-{number}") for number in range(5)]
-    seeds, off = [host.gossip_address for host in hosts], "--forward-foreign=off"
+    hosts = [Alertmanager(context, f"host-{number}") for number in range(8)]
+    seeds, on, advice = [host.gossip_address for host in hosts], "--forward-foreign=on", "--forward-foreign on"
     config = context.folder / "cell.toml"
-    config.write_text("[defaults]\nforward_foreign = false\n")
-    guests = [
-        start_node(context, "by-default", seeds[0]),
-        start_node(context, "by-flag", seeds[1], off),
-        start_node(context, "by-variable", seeds[2], env={"KV_DEMO_FORWARD_FOREIGN": "off"}),
-        start_server(context, "by-file", seeds[3], f"--config={config}"),
-        start_chat(context, "chat", seeds[4], off),
+    config.write_text("[defaults]\nforward_foreign = true\n")
+    forwarding = [
+        start_node(context, "by-flag", seeds[0], on),
+        start_node(context, "by-variable", seeds[1], env={"KV_DEMO_FORWARD_FOREIGN": "on"}),
+        start_server(context, "by-file", seeds[2], f"--config={config}"),
+        start_chat(context, "chat-by-flag", seeds[3], on),
     ]
+    by_default = [
+        start_node(context, "node", seeds[4]),
+        start_server(context, "server", seeds[5]),
+        start_chat(context, "chat", seeds[6]),
+    ]
+    turned_off = start_node(context, "turned-off", seeds[7], "--forward-foreign=off")
+    guests = [*forwarding, *by_default, turned_off]
     for host in hosts:
         host.wait_for_members(2)
 
-    def has_default_forwarded() -> bool:
+    def have_forwarded() -> bool:
         for _, port in guests:
             send_user_message(port, b"private " + os.urandom(8))
-        return hosts[0].count_messages() >= BROADCASTS
+        return all(host.count_messages() >= BROADCASTS for host in hosts[:4])
 
-    wait_until(has_default_forwarded, "the guest with the default setting forwards datagrams")
-    for host, (guest, _) in zip(hosts[1:], guests[1:], strict=True):
+    wait_until(have_forwarded, "the guests with the setting forward datagrams")
+    for host, (guest, _) in zip(hosts[4:], guests[4:], strict=True):
         expect(host.count_messages() == 0, f"the guest of {guest.log_path.name} forwarded a datagram")
+    wait_until(lambda: all(advice in guest.log() for guest, _ in by_default), "the other guests name the flag")
+    counts = [guest.log().count(advice) for guest, _ in guests]
+    expect(counts == [0, 0, 0, 0, 1, 1, 1, 0], "the guests have named the flag this many times:", counts)
 
 
 def serfs_direct_messages_stay_private(context: Context) -> None:
@@ -403,7 +415,7 @@ if __name__ == "__main__":
         alertmanager_with_nodes,
         alertmanager_with_servers,
         alertmanager_with_chats,
-        forwarding_is_turned_off,
+        only_the_flag_forwards_unknown_datagrams,
         serfs_direct_messages_stay_private,
         serf_with_and_without_key,
         memberlist_with_and_without_key,

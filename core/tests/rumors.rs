@@ -384,6 +384,25 @@ fn a_bare_message_is_for_this_node_alone_each_time_that_it_comes() {
     }
 }
 
+#[test]
+fn by_default_only_the_known_broadcasts_of_alertmanager_are_forwarded() {
+    let cases: [(Option<bool>, &[u8], bool); 6] = [
+        (None, b"\x0a\x03sil\x12\x01x", true),
+        (None, b"\x0a\x03nfl\x12\x01x", true),
+        (None, b"\x0a\x03key\x12\x01x", false),
+        (None, b"secret", false),
+        (Some(false), b"\x0a\x03sil\x12\x01x", false),
+        (Some(true), b"secret", true),
+    ];
+    for (spread_bare, payload, is_forwarded) in cases {
+        let mut cluster = settled(3, |_| Config { spread_bare, ..Config::default() });
+        cluster.hear(0, 9, &[&[8], payload].concat());
+        cluster.run_for(5 * SECOND);
+        let expected = if is_forwarded { [1; 3] } else { [0; 3] };
+        assert_eq!(told(&mut cluster, payload), expected, "{spread_bare:?}, {payload:?}");
+    }
+}
+
 /// An agent's answer to a query (5) goes to who asked, a leave intent (0) to everybody.
 #[test]
 fn of_serfs_messages_those_for_one_member_stay_there() {

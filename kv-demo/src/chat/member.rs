@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use kv_config::foreign::ForeignDatagramWarning;
 use kv_config::greeting::SilentSeeds;
 use kv_status::port_diagnosis::why_not_joined;
 use kv_terminal::terminal::escape;
@@ -81,6 +82,7 @@ pub(crate) struct ChatMember {
     awaited: AwaitedMembers,
     quorum_loss: QuorumLoss,
     silent_seeds: SilentSeeds,
+    foreign_warning: ForeignDatagramWarning,
     /// Progress last announced in this member's tags.
     word: Option<Progress>,
     stage: Stage,
@@ -98,6 +100,11 @@ impl App for Chat {
         if let Some(room) = &mut self.0 {
             room.seat.on_event(ctl.now(), &event);
             room.silent_seeds.on_event(&event.fact);
+            if let Some(warning) =
+                room.foreign_warning.on_event(ctl.node(node).params(), &event.fact)
+            {
+                print_notice(warning);
+            }
             room.report_event(ctl.node(node), &event.fact);
         }
     }
@@ -159,6 +166,7 @@ impl ChatMember {
             awaited: AwaitedMembers::default(),
             quorum_loss: QuorumLoss::default(),
             silent_seeds: SilentSeeds::default(),
+            foreign_warning: ForeignDatagramWarning::default(),
             word: None,
             stage: Stage::Running,
             outcome: Ok(()),

@@ -42,8 +42,8 @@ pub(crate) struct ChatSetup {
     pub(crate) seeds: Vec<Seed>,
     /// Parameters of gossip.
     pub(crate) settings: Settings,
-    /// Whether the member forwards the broadcasts of other memberlist programs.
-    pub(crate) forwards_foreign: bool,
+    /// Whether the member forwards the datagrams of other memberlist programs. With `None`, it forwards known broadcasts.
+    pub(crate) forward_foreign: Option<bool>,
     /// Simulated faults of the links to other members.
     pub(crate) link_faults: LinkFaults,
     /// Whether to stay until the input of all members has ended.
@@ -56,7 +56,7 @@ pub(crate) struct ChatSetup {
 
 /// Runs a chat member until the input has ended and all members have received the lines, or until a signal.
 pub(crate) fn run(setup: &ChatSetup) -> Result<(), ChatError> {
-    let params = rumormill::Params::try_from(setup.settings.guest_config(setup.forwards_foreign))?;
+    let params = rumormill::Params::try_from(setup.settings.guest_config(setup.forward_foreign))?;
     let system = |what| move |source| ChatError::System { what, source };
     let (mut runtime, handle) = Runtime::new(Chat::default())?;
     let name = setup.name.as_deref().map(NodeName::new).transpose()?;

@@ -76,7 +76,8 @@ pub(crate) struct ChatArgs {
     /// write. The variable KV_DEMO_INSECURE has the same effect
     #[arg(long, value_name = "WORD,...", value_delimiter = ',', value_parser = InsecureParser, hide_possible_values = true)]
     insecure: Vec<Insecure>,
-    /// Whether broadcasts of other memberlist programs are forwarded, as by `kv-demo node` [default: on]
+    /// Whether to forward the datagrams of other memberlist programs to all members, as `kv-demo node` does
+    /// [default: only the broadcasts of Serf and Alertmanager are forwarded]
     #[arg(long, value_name = "on|off", hide_possible_values = true, value_parser = kv_config::switch())]
     forward_foreign: Option<bool>,
     /// Send broadcasts to a distant site through the sites that lie on its path, as `kv-demo node` does. This helps on
@@ -174,7 +175,7 @@ impl ChatArgs {
             invitation: Some(self.invitation(bind)),
             seeds,
             settings: Settings { wire, ..self.settings() },
-            forwards_foreign: self.forward_foreign.unwrap_or(true),
+            forward_foreign: self.forward_foreign,
             link_faults: LinkFaults { delay: millis(self.delay), drop: self.drop },
             stays: self.stay,
             timeout: millis(self.timeout),

@@ -13,11 +13,13 @@
 //! | [`paths`] | expansion of `~` in the paths that users give |
 //! | [`resolve`] | lookup of host and service names |
 //! | [`tag`], [`names`] | the tags of a member, and readable forms of names |
+//! | [`foreign`] | the warning about a foreign datagram that was not forwarded |
 //! | [`greeting`] | what a starting member tells its user about joining |
 
 pub mod advertised;
 pub mod exposure;
 pub mod flag_values;
+pub mod foreign;
 pub mod greeting;
 pub mod keys;
 pub mod names;

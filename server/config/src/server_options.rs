@@ -20,10 +20,10 @@ pub struct ServerOptions {
     /// Format of the log and of the audit log: text, or json with one object per line [default: text]
     #[arg(long, value_name = "FORMAT")]
     pub log_format: Option<LogFormat>,
-    /// Whether to forward the broadcasts of other memberlist programs, such as Alertmanager or Serf. If this is off,
-    /// other members may miss a broadcast, because the sender counts on this member to pass it on. If this is on, a
-    /// datagram that was meant for this member alone also reaches all members, unless Serf sent it. Use the same
-    /// value on all members [default: on]
+    /// Whether to forward the datagrams of other memberlist programs to all members. If this is on, a datagram that was
+    /// meant for this member alone also reaches all members, unless Serf sent it. If this is off, other members may
+    /// miss a broadcast, because the sender counts on this member to pass it on. Use the same value on all members
+    /// [default: only the broadcasts of Serf and Alertmanager are forwarded]
     #[arg(long, value_name = "on|off", hide_possible_values = true, value_parser = switch())]
     pub forward_foreign: Option<bool>,
     /// Send broadcasts to a distant site through the sites that lie on its path. A broadcast then crosses each link
@@ -64,12 +64,6 @@ pub struct ServerOptions {
 }
 
 impl ServerOptions {
-    /// Returns whether the server forwards the broadcasts of other memberlist programs, which is the default.
-    #[must_use]
-    pub fn forwards_foreign(&self) -> bool {
-        self.forward_foreign.unwrap_or(true)
-    }
-
     /// Replaces the settings of failure detection that the user has given. The result is not yet validated.
     #[must_use]
     pub fn tune(&self, config: Config) -> Config {

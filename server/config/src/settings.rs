@@ -63,7 +63,7 @@ impl Settings {
     /// from before its start to its subscribers.
     #[must_use]
     pub fn server_config(&self, options: &ServerOptions) -> Config {
-        let config = options.tune(self.guest_config(options.forwards_foreign()));
+        let config = options.tune(self.guest_config(options.forward_foreign));
         Config { fetch_replays: false, ..config }
     }
 
@@ -104,12 +104,12 @@ impl Settings {
 
     /// Builds the configuration of a member that may be a guest in the cluster of another memberlist program.
     ///
-    /// Such a program sends each broadcast to a few random members, and relies on them to forward it. The library leaves
-    /// that to the application, but our programs cannot read foreign messages, so they let the core forward them. The
-    /// thesis modes ignore `forwards_foreign`, because their own broadcasts look like foreign ones.
+    /// Such a program sends each broadcast to a few random members, and relies on them to forward it. Unless `forward_foreign`
+    /// says otherwise, the core forwards only the formats that it knows to be broadcasts. The thesis modes ignore
+    /// `forward_foreign`, because their own broadcasts look like foreign ones.
     #[must_use]
-    pub fn guest_config(&self, forwards_foreign: bool) -> Config {
-        let spread_bare = core_mode(self.mode).has_channels().then_some(forwards_foreign);
+    pub fn guest_config(&self, forward_foreign: Option<bool>) -> Config {
+        let spread_bare = forward_foreign.filter(|_| core_mode(self.mode).has_channels());
         Config { spread_bare, ..self.config() }
     }
 }
@@ -251,13 +251,13 @@ mod tests {
     }
 
     #[test]
-    fn only_a_guest_changes_the_librarys_default_for_foreign_broadcasts() {
+    fn only_the_flag_changes_the_librarys_default_for_foreign_broadcasts() {
         for mode in Mode::ALL {
             let settings = Settings { mode, ..settings(Preset::Lan) };
             let is_thesis = matches!(mode, Mode::ThesisClassic | Mode::ThesisMatching);
             assert_eq!(settings.config().spread_bare, None);
-            for forwards in [true, false] {
-                let expected = if is_thesis { None } else { Some(forwards) };
+            for forwards in [None, Some(true), Some(false)] {
+                let expected = if is_thesis { None } else { forwards };
                 assert_eq!(settings.guest_config(forwards).spread_bare, expected, "{mode}");
             }
         }

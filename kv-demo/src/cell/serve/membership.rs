@@ -8,6 +8,7 @@ use kv_common::address_hints::{GuessSettings, add_address_metrics};
 use kv_common::consul::to_json;
 use kv_common::http_error::HttpError;
 use kv_common::metrics::Metrics;
+use kv_config::foreign::ForeignDatagramWarning;
 use kv_status::answers::{MembersBody, StatusView};
 use kv_status::diagnosis::{Evidence, diagnose};
 use kv_status::membership::{
@@ -43,10 +44,14 @@ impl Membership {
 
     async fn record_changes(self: Arc<Self>, mut events: Events) {
         let mut address_warnings = AddressWarnings::default();
+        let mut foreign_warning = ForeignDatagramWarning::default();
         while let Some(event) = events.next().await {
             let fact = &event.fact;
             self.cluster.call(|node, now| {
                 address_warnings.on_event(node, now, fact);
+                if let Some(warning) = foreign_warning.on_event(node.params(), fact) {
+                    tracing::warn!("{warning}");
+                }
                 let member = subject(fact).and_then(|name| node.member(name.as_bytes()));
                 self.changes.send_if_modified(|log| {
                     log.record(now_ms(), fact, node.local().name, member.as_ref()).is_some()
