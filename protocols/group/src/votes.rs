@@ -272,6 +272,8 @@ impl<K: Clone + Ord> Votes<K> {
     }
 
     /// Sets the voters and the quorum. `needed` must be more than half of all voters, including unreachable ones.
+    ///
+    /// While `voters` has fewer than `needed` members, this voter grants no vote and acknowledges no heartbeat.
     pub fn set_voters(&mut self, voters: BTreeSet<K>, needed: usize) {
         (self.voters, self.needed) = (voters, needed);
     }
@@ -585,7 +587,10 @@ impl<K: Clone + Ord> Votes<K> {
                 self.promised_until = now + PROMISE;
                 self.backoff = 1;
                 self.follow(now, Some(from.clone()));
-                self.outbox.push_back((from.clone(), VoteMessage::Heard { epoch, sent }));
+                // An acknowledgement renews our vote. The leader may have got that vote before we noticed the partition.
+                if !self.is_in_minority() {
+                    self.outbox.push_back((from.clone(), VoteMessage::Heard { epoch, sent }));
+                }
             }
             VoteMessage::Heard { epoch, sent } => {
                 let sent = Instant::from_micros(sent).min(now);
@@ -617,6 +622,9 @@ impl<K: Clone + Ord> Votes<K> {
         if is_bound || position < self.position || !self.voters.contains(from) {
             return;
         }
+        if self.is_in_minority() {
+            return;
+        }
         if !is_trial {
             self.adopt_epoch(now, epoch);
             if self.ballot.vote.as_ref().is_some_and(|vote| vote != from) {
@@ -627,6 +635,13 @@ impl<K: Clone + Ord> Votes<K> {
             self.follow(now + ATTEMPT_TIMEOUT * self.backoff, None);
         }
         self.outbox.push_back((from.clone(), VoteMessage::Yes { epoch, is_trial }));
+    }
+
+    /// Returns whether the known voters are no majority by our own count, so that the others may have a leader behind a partition.
+    ///
+    /// We cannot leave that check to the candidate. A new member learns nothing about the dead, so its quorum may be too small.
+    fn is_in_minority(&self) -> bool {
+        self.voters.len() < self.needed
     }
 
     /// Adopts a later epoch, and so ends the leadership of the previous epoch.

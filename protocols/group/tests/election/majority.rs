@@ -115,6 +115,75 @@ fn the_smaller_side_has_no_leader_and_halves_of_a_larger_cluster_neither() {
     }
 }
 
+/// One of three voters is cut off, and a replacement for the two others joins it. The replacement learns no dead members, so two votes
+/// are a majority by its count.
+#[test]
+fn a_replacement_behind_a_partition_is_not_elected() {
+    for seed in seeds(12) {
+        let algorithm = &ALGORITHMS[usize::from(seed % 2 == 1)];
+        let mut cluster = Cluster::new(seed, 3, algorithm, bad().healed(), 0);
+        cluster.agrees(20 * SECOND).expect("somebody leads");
+        let lone = cluster.ids[2];
+        cluster.cut_off(&[lone]);
+        cluster.run(60 * SECOND);
+        let side = [lone, cluster.add_voter(lone)];
+        cluster.cut_off(&side);
+        let is_led = cluster
+            .run_until(60 * SECOND, |world| side.iter().any(|&id| leads(world, id).is_some()));
+        assert!(!is_led, "GROUP_SEED={seed}: {algorithm:?}: the smaller side has a leader");
+        cluster.world.open_links();
+        // The lone voter may list an old voter again before the replacement does, which is a documented limit.
+        let ids = cluster.ids.clone();
+        let mut overlap = Duration::ZERO;
+        for _ in 0..3_000 {
+            cluster.world.run_for(10 * MILLISECOND);
+            if ids.iter().filter(|&&id| leads(&cluster.world, id).is_some()).count() > 1 {
+                overlap += 10 * MILLISECOND;
+            }
+        }
+        assert!(overlap <= 2 * SECOND, "GROUP_SEED={seed}: two have led for {overlap:?}");
+        assert!(cluster.agrees(60 * SECOND).is_some(), "GROUP_SEED={seed}: nobody leads");
+    }
+}
+
+/// The replacement joins while the lone voter only suspects the two others. It learns no suspects either, and may win that voter's vote.
+#[test]
+fn a_replacement_that_is_elected_early_in_a_partition_loses_its_lease() {
+    for seed in seeds(12) {
+        let algorithm = &ALGORITHMS[usize::from(seed % 2 == 1)];
+        let mut cluster = Cluster::new(seed, 3, algorithm, bad().healed(), 0);
+        cluster.agrees(20 * SECOND).expect("somebody leads");
+        let lone = cluster.ids[2];
+        cluster.cut_off(&[lone]);
+        cluster.run(3 * SECOND);
+        let side = [lone, cluster.add_voter(lone)];
+        cluster.cut_off(&side);
+        // Two members may lead until the deaths are declared, which is a documented limit.
+        cluster.world.run_for(30 * SECOND);
+        let is_led = cluster
+            .run_until(60 * SECOND, |world| side.iter().any(|&id| leads(world, id).is_some()));
+        assert!(!is_led, "GROUP_SEED={seed}: {algorithm:?}: the smaller side has a leader");
+    }
+}
+
+/// The voters that remember the dead leader need three of four votes, and have them.
+#[test]
+fn a_replacement_for_a_dead_voter_takes_part_in_the_next_election() {
+    for seed in seeds(6) {
+        let algorithm = &ALGORITHMS[usize::from(seed % 2 == 1)];
+        let mut cluster = Cluster::new(seed, 3, algorithm, bad().healed(), 0);
+        let first = cluster.agrees(20 * SECOND).expect("somebody leads");
+        cluster.crash(first);
+        cluster.run(60 * SECOND);
+        let second = cluster.agrees(20 * SECOND).expect("two of three elect");
+        cluster.add_voter(second);
+        cluster.run(10 * SECOND);
+        let stored = cluster.crash(second).expect("it ran");
+        cluster.restart(second, stored);
+        assert!(cluster.agrees(60 * SECOND).is_some(), "GROUP_SEED={seed}: nobody leads");
+    }
+}
+
 /// The leader's heartbeats still reach one member, which must not take them for the word of a majority.
 #[test]
 fn nobody_is_named_as_the_leader_once_a_majority_is_gone() {

@@ -181,6 +181,18 @@ impl Cluster {
         self.restart(id, before);
     }
 
+    /// Starts a voter with a new name and no ballot, which joins through `seed`.
+    pub(crate) fn add_voter(&mut self, seed: ProcessId) -> ProcessId {
+        let terms = &self.world.app(seed).unwrap().terms;
+        let new = candidate(&terms.algorithm, terms.expected, None, &mut self.rng);
+        let new = Candidate { started_at: self.unix_time(), ..new };
+        let id = self.world.spawn(Spawn::numbered(self.ids.len(), self.params.clone()), new);
+        self.ids.push(id);
+        let seed = self.world.addr(seed);
+        self.world.call(id, |ctl, _| ctl.call(|node, now| node.join(now, &[seed])));
+        id
+    }
+
     /// Returns the true Unix time.
     pub(crate) fn unix_time(&self) -> Duration {
         UNIX_TIME_AT_START + self.world.now().saturating_since(Instant::ZERO)
