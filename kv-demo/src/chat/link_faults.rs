@@ -1,6 +1,7 @@
 //! Simulated link faults: delays and drops what a member sends, at random.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -87,6 +88,10 @@ impl Machine for FaultyMulticast {
 
     fn handle_dead(&mut self, now: Instant, dead: &BTreeSet<NodeName>) {
         self.member.handle_dead(now, dead);
+    }
+
+    fn handle_silent_seeds(&mut self, now: Instant, seeds: &BTreeSet<SocketAddr>) {
+        self.member.handle_silent_seeds(now, seeds);
     }
 
     fn handle_members(&mut self, now: Instant, live: &BTreeSet<Peer>) {

@@ -8,7 +8,9 @@ use kv_config::foreign::ForeignDatagramWarning;
 use kv_config::greeting::SilentSeeds;
 use kv_status::port_diagnosis::why_not_joined;
 use kv_terminal::terminal::escape;
-use rumormill::{Event, EventKind, Instant, LEAVE_LIMIT, MemberState, Node, drain_limit};
+use rumormill::{
+    Event, EventKind, Instant, LEAVE_LIMIT, MemberState, Node, SEEDS_MAX, drain_limit,
+};
 use rumormill_group::multicast::{self, LeaveStatus};
 use rumormill_group::{MachineDriver, Peer};
 use rumormill_mio::{App, Ctl, NodeKey};
@@ -29,6 +31,8 @@ pub(crate) enum Command {
     CheckIo,
     /// The node is about to contact this seed.
     Joining(SocketAddr),
+    /// A seed without a port stands for either of these two addresses of one host.
+    EitherPort(SocketAddr, SocketAddr),
     /// Drain the lines that were sent, leave and stop. A member that is already leaving ignores this command.
     Leave,
     /// Stop at once.
@@ -82,6 +86,8 @@ pub(crate) struct ChatMember {
     awaited: AwaitedMembers,
     quorum_loss: QuorumLoss,
     silent_seeds: SilentSeeds,
+    /// The two addresses of each seed without a port, until a member is known at one of them.
+    port_pairs: BTreeSet<(SocketAddr, SocketAddr)>,
     foreign_warning: ForeignDatagramWarning,
     /// Progress last announced in this member's tags.
     word: Option<Progress>,
@@ -114,8 +120,15 @@ impl App for Chat {
             (Command::Leave, Some(room)) if room.stage == Stage::Running => room.drain(ctl),
             (Command::Abort, _) => ctl.stop(),
             (Command::Joining(seed), Some(room)) => room.silent_seeds.on_join(ctl.now(), seed),
+            // A host name may resolve to ever new addresses.
+            (Command::EitherPort(one, other), Some(room)) if room.port_pairs.len() < SEEDS_MAX => {
+                room.port_pairs.insert((one, other));
+            }
             // `on_turn` checks input and output anyway, and continues a leave.
-            (Command::CheckIo | Command::Leave | Command::Joining(_), _) => {}
+            (
+                Command::CheckIo | Command::Leave | Command::Joining(_) | Command::EitherPort(..),
+                _,
+            ) => {}
         }
     }
 
@@ -166,6 +179,7 @@ impl ChatMember {
             awaited: AwaitedMembers::default(),
             quorum_loss: QuorumLoss::default(),
             silent_seeds: SilentSeeds::default(),
+            port_pairs: BTreeSet::new(),
             foreign_warning: ForeignDatagramWarning::default(),
             word: None,
             stage: Stage::Running,
@@ -188,6 +202,7 @@ impl ChatMember {
         if self.stage == Stage::Running {
             self.send_lines(ctl.now());
         }
+        self.forget_spare_ports(ctl);
         self.poll_group(ctl);
         self.report_members(ctl.node(self.node));
         let is_alone = ctl.node(self.node).live_members() == 1;
@@ -207,9 +222,27 @@ impl ChatMember {
         }
     }
 
+    /// Forgets one port of a seed once a member is known at the other. The silent port would block a new total order for ever.
+    fn forget_spare_ports(&mut self, ctl: &mut Ctl<'_>) {
+        let has_member = |addr| ctl.node(self.node).members_at(addr).next().is_some();
+        let settled =
+            self.port_pairs.extract_if(.., |&(one, other)| has_member(one) || has_member(other));
+        let spare: Vec<_> =
+            settled.flat_map(<[_; 2]>::from).filter(|&it| !has_member(it)).collect();
+        if !spare.is_empty() {
+            ctl.call(self.node, |node, _| node.forget_seeds(&spare));
+        }
+    }
+
     fn poll_group(&mut self, ctl: &mut Ctl<'_>) {
         while let Some(event) = ctl.call(self.node, |node, now| self.seat.poll(node, now)) {
             self.on_group(ctl, event);
+        }
+        if let Some(wait) = self.seat.machine.member.take_founding_wait() {
+            print_notice(format!(
+                "{}. If that seed or member is gone for good, start this chat again, without such a seed in --join",
+                escape(&wait.to_string())
+            ));
         }
     }
 

@@ -158,6 +158,12 @@ fn join_seeds(
                 if !has_fixed_port && !found.otherwise.is_empty() {
                     std::mem::swap(&mut found.first, &mut found.otherwise);
                 }
+                for &one in &found.first {
+                    let other = found.otherwise.iter().find(|other| other.ip() == one.ip());
+                    let Some(&other) = other else { continue };
+                    // After a full queue, the next lookup repeats the command.
+                    handle.send(Command::EitherPort(one, other)).unwrap_or_default();
+                }
                 found.first.iter().filter(|_| is_alone).for_each(|&it| await_answer(&handle, it));
             }
             Err(error) if is_alone => print_notice(format!("{seed}: no address found: {error}")),

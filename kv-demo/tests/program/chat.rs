@@ -211,6 +211,23 @@ fn a_total_order_goes_on_after_most_members_have_left() {
 }
 
 #[test]
+fn a_total_order_names_the_seed_that_keeps_it_from_beginning() {
+    let dir = Dir::new("chat-silent-seed");
+    let seed = format!("127.0.0.1:{}", free_ports(1));
+    let mut ann =
+        Member::start(&dir, "ann", &["--order", "total", "--expect", "1", "--join", &seed]);
+    ann.say("early");
+    ann.wait_told(&format!("the seed {seed} has never answered"));
+    assert!(ann.lines().is_empty());
+    let _bob = Member::start(
+        &dir,
+        "bob",
+        &["--order", "total", "--expect", "1", "--bind", &seed, "--join", &ann.addr()],
+    );
+    ann.wait_line("ann: early");
+}
+
+#[test]
 fn who_comes_late_gets_the_last_lines_once() {
     let dir = Dir::new("chat-late");
     let mut ann = Member::start(&dir, "ann", &[]);

@@ -11,6 +11,7 @@ mod election;
 mod fuzzed;
 mod multicast;
 mod order;
+mod partitions;
 
 /// The seeds to try: so many in the whole form, a third of them otherwise, unless the environment names how many, or a
 /// certain one.

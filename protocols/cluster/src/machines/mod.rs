@@ -64,7 +64,7 @@ impl Participation {
             Machine::Election(election) => {
                 election.turn(node, time, (self.id, &self.name), outcomes);
             }
-            Machine::Group(group) => group.turn(node, time.now),
+            Machine::Group(group) => group.turn(node, time.now, &self.name),
             Machine::Keys(rotation) => {
                 if let Some(ring) = rotation.turn(node, time.now) {
                     let (ticket, record) = (SaveTicket(self.id), Record::Keyring(ring));
