@@ -161,7 +161,10 @@ impl Cluster {
         self.wait(90 * SECOND);
         self.say(0, "last").unwrap();
         self.wait(20 * SECOND);
-        assert_eq!(self.logs(0..3), ["first old new last"; 3]);
+        // A sender keeps nothing for a member that it has never listed, which may then get a snapshot.
+        for log in self.logs(0..3) {
+            assert!(log == "first old new last" || log == "first old snapshot last", "{log}");
+        }
         // A new member gets a snapshot, which may include its own message.
         for log in self.logs(3..6) {
             assert!(log.ends_with("new last") || log.ends_with("snapshot last"), "{log}");
@@ -192,6 +195,7 @@ fn new_members_that_have_lost_the_old_ones_found_no_order() {
         cluster.cut_off(3..6);
         cluster.join_group(3..6);
         cluster.assert_one_order_after_healing();
+        assert_eq!(cluster.logs(0..3), ["first old new last"; 3]);
         let dead = (0..3).map(|member| cluster.world.name(id(member)).clone()).collect();
         let wait = FoundingWait { seeds: [].into(), dead };
         assert!(cluster.member(3).waits.contains(&wait), "{:?}", cluster.member(3).waits);
@@ -251,5 +255,22 @@ fn a_stale_seed_keeps_no_member_from_an_existing_order() {
         cluster.wait(SECOND);
         assert_eq!(cluster.logs(2..4), ["first new", "snapshot new"]);
         assert_eq!(cluster.member(3).waits, []);
+    }
+}
+
+/// The returning member and the leader may find each other first. The message then has its position before the third member lists its
+/// sender again, and before the sender lists that member.
+#[test]
+fn every_member_delivers_a_message_from_behind_a_long_partition() {
+    for seed in seeds(24) {
+        let mut cluster = Cluster::with_order(seed, 3);
+        cluster.cut_off(0..1);
+        cluster.wait(5 * MINUTE);
+        cluster.say(0, "second").unwrap();
+        cluster.world.open_links();
+        cluster.wait(90 * SECOND);
+        cluster.say(1, "third").unwrap();
+        cluster.wait(10 * SECOND);
+        assert_eq!(cluster.logs(0..3), ["first second third"; 3]);
     }
 }

@@ -100,6 +100,21 @@ impl Multicast {
         set_earlier(&mut self.resend_at, now + ACK_DELAY_SHORT);
     }
 
+    /// Stops or restarts the time for which parcels are kept for dead members, as a total order loses or regains its majority.
+    ///
+    /// Suppose that A is cut off for minutes, sends a parcel, and then finds B before it finds C. If A had stopped waiting for C,
+    /// B's acknowledgement would make both drop the parcel. C would then need a snapshot, although it has never left the majority.
+    pub(super) fn on_majority_changed(&mut self) {
+        if !self.serves {
+            self.cut_off_at = Some(self.now);
+        } else if let Some(since) = self.cut_off_at.take() {
+            let pause = self.now.saturating_since(since);
+            for (_, at) in self.gone.iter_mut().filter(|(peer, _)| self.dead.contains(&peer.name)) {
+                *at = self.now.min(*at + pause);
+            }
+        }
+    }
+
     // ── Receiving side ──────────────────────────────────────────────────────────────────────────
 
     fn give_up_lost(&mut self) {
@@ -230,7 +245,10 @@ impl Multicast {
         let now = self.now;
         // Stop keeping parcels for a departed member once it has restarted, since its earlier boot cannot return.
         let is_replaced = |peer: &Peer| self.members.iter().any(|other| other.name == peer.name);
-        self.gone.retain(|peer, at| now < *at + KEEP_FOR_GONE && !is_replaced(peer));
+        self.gone.retain(|peer, at| {
+            let counted_until = self.cut_off_at.filter(|_| self.dead.contains(&peer.name));
+            counted_until.unwrap_or(now) < *at + KEEP_FOR_GONE && !is_replaced(peer)
+        });
         let mut known_to: BTreeMap<Peer, Vec<LogStatus>> = BTreeMap::new();
         let mut messages: Vec<(Peer, Message)> = Vec::new();
         let mut is_over = true;
