@@ -4,6 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use rumormill::{ConfigError, MetaError, NameError};
+use rumormill_group::multicast::Refused;
 use rumormill_lock::ClientError;
 use rumormill_mio::StartError;
 use thiserror::Error;
@@ -60,6 +61,9 @@ pub(crate) enum ChatError {
         /// Expired timeout.
         timeout: Duration,
     },
+    /// Too many voters of the total order have restarted.
+    #[error("{}", Refused::MajorityLost)]
+    MajorityLost,
     /// A thread or a signal handler could not be set up.
     #[error("the system refused to {what}: {source}")]
     System {

@@ -11,7 +11,7 @@ use kv_terminal::terminal::escape;
 use rumormill::{
     Event, EventKind, Instant, LEAVE_LIMIT, MemberState, Node, SEEDS_MAX, drain_limit,
 };
-use rumormill_group::multicast::{self, LeaveStatus};
+use rumormill_group::multicast::{self, LeaveStatus, Refused};
 use rumormill_group::{MachineDriver, Peer};
 use rumormill_mio::{App, Ctl, NodeKey};
 
@@ -217,7 +217,10 @@ impl ChatMember {
         } else if let Some(error) = self.input.take_failure() {
             self.outcome = Err(ChatError::Input(error));
             self.drain(ctl);
-        } else if !self.printer.is_writable() || self.is_over(ctl) {
+        } else if matches!(self.outcome, Err(ChatError::MajorityLost))
+            || !self.printer.is_writable()
+            || self.is_over(ctl)
+        {
             self.drain(ctl);
         }
     }
@@ -256,9 +259,11 @@ impl ChatMember {
 
     fn drain_deadline(&self) -> Option<Instant> {
         let Stage::Draining { since } = self.stage else { return None };
-        // After `--timeout`, the user has waited long enough. A working group takes over the vote within a second.
-        let has_timed_out = matches!(self.outcome, Err(ChatError::Undelivered { .. }));
-        Some(since + if has_timed_out { Duration::from_secs(1) } else { drain_limit(LEAVE_LIMIT) })
+        // After `--timeout`, the user has waited long enough, and without a majority no wait helps. A working group takes over the
+        // vote within a second.
+        let is_stuck =
+            matches!(self.outcome, Err(ChatError::Undelivered { .. } | ChatError::MajorityLost));
+        Some(since + if is_stuck { Duration::from_secs(1) } else { drain_limit(LEAVE_LIMIT) })
     }
 
     fn announce_if_drained(&mut self, ctl: &mut Ctl<'_>) {
@@ -290,7 +295,11 @@ impl ChatMember {
             print_notice(format!("lines wait until {expect} members have joined; so far {there}"));
         }
         while let Some(line) = self.input.peek().filter(|_| self.has_started) {
-            if self.seat.machine.multicast(now, ChatLine::message(self.sent + 1, line)).is_err() {
+            let sent = self.seat.machine.multicast(now, ChatLine::message(self.sent + 1, line));
+            if sent == Err(Refused::MajorityLost) {
+                self.outcome = Err(ChatError::MajorityLost);
+            }
+            if sent.is_err() {
                 break;
             }
             self.input.take();

@@ -128,6 +128,16 @@ impl Cluster {
         }
     }
 
+    /// Kills members, and starts them again at once, with `seed` as their seed.
+    fn restart(&mut self, members: Range<usize>, seed: usize) {
+        for member in members.clone() {
+            self.world.crash(id(member));
+            self.world.restart(id(member), Params::lan(), Member::default());
+        }
+        self.join(members.clone(), seed..seed + 1);
+        self.join_group(members);
+    }
+
     fn cut_off(&mut self, members: Range<usize>) {
         self.world.set_partition(&Vec::from_iter(members.map(id)));
     }
@@ -272,5 +282,46 @@ fn every_member_delivers_a_message_from_behind_a_long_partition() {
         cluster.say(1, "third").unwrap();
         cluster.wait(10 * SECOND);
         assert_eq!(cluster.logs(0..3), ["first second third"; 3]);
+    }
+}
+
+#[test]
+fn all_members_refuse_messages_after_a_majority_has_restarted() {
+    for seed in seeds(18) {
+        let count = [3, 3, 5, 5, 2, 2][seed as usize % 6];
+        let mut cluster = Cluster::with_order(seed, count);
+        cluster.restart(count / 2..count, 0);
+        for pause in [10 * SECOND, MINUTE] {
+            cluster.wait(pause);
+            for member in 0..count {
+                assert_eq!(cluster.say(member, "lost"), Err(Refused::MajorityLost), "{member}");
+            }
+        }
+        cluster.restart(0..count, 0);
+        cluster.say(1, "anew").unwrap();
+        cluster.wait(10 * SECOND);
+        assert_eq!(cluster.logs(0..count), vec!["anew"; count]);
+    }
+}
+
+/// The member returns with a list of voters of which three have restarted, but the order has given their seats to the new boots.
+#[test]
+fn a_member_that_has_missed_a_rolling_restart_refuses_no_message() {
+    for seed in seeds(6) {
+        let mut cluster = Cluster::with_order(seed, 5);
+        cluster.cut_off(0..1);
+        for member in 1..4 {
+            cluster.wait(15 * SECOND);
+            cluster.restart(member..member + 1, 4);
+        }
+        cluster.wait(15 * SECOND);
+        cluster.world.open_links();
+        let mut count = 0;
+        while cluster.member(4).log.len() == 1 {
+            assert!(count < 6_000, "the member has not returned");
+            cluster.say(0, "back").unwrap();
+            cluster.wait(10 * MILLISECOND);
+            count += 1;
+        }
     }
 }

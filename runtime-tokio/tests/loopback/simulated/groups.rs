@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use rumormill_group::multicast::{Order, total::Way};
+use rumormill_group::multicast::{Order, Refused, total::Way};
 use rumormill_tokio::simulation::simulate;
 use rumormill_tokio::{FlushError, Group, GroupEvent};
 use tokio::time::{sleep, timeout};
@@ -136,6 +136,28 @@ fn a_restarted_member_gets_no_message_again_that_all_had_received() {
             Ok(())
         });
     }
+}
+
+#[test]
+fn a_send_fails_once_a_majority_of_a_total_order_has_restarted() {
+    simulate(choose_seeds(1, 2), async |sim| {
+        let members = start_joined(&sim, HOSTS).await;
+        let [ada, _bob, _eve] = join_group(&members, TOTAL).await;
+        sim.crash("bob").await;
+        sim.crash("eve").await;
+        let restarted = [sim.start("bob").await, sim.start("eve").await];
+        let mut groups = vec![ada];
+        for member in &restarted {
+            groups.push(member.group("log", TOTAL, 3)?);
+            member.join_hosts(["ada:7946"]).await?;
+        }
+        sleep(MINUTE / 2).await;
+        for group in &groups {
+            let error = group.send("lost").await.unwrap_err();
+            assert_eq!(error.downcast::<Refused>()?, Refused::MajorityLost);
+        }
+        Ok(())
+    });
 }
 
 #[test]

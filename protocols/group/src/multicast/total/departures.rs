@@ -18,7 +18,9 @@ use super::message::{MemberReport, Stage};
 use crate::machine::Peer;
 
 /// Interval at which reports are requested.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Interval of the requests after a loss of the majority, which lasts until an operator steps in.
+pub(super) const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time for which a report counts as evidence that its sender is running.
 const FRESH_FOR: Duration = Duration::from_millis(500);
 
@@ -71,6 +73,16 @@ impl Departures {
         self.reports.values().any(|(report, _)| report.is_founded)
     }
 
+    /// Returns whether live members have reported an order, and all of those suspect that it has lost its majority.
+    pub(super) fn has_report_of_lost_majority(&self) -> bool {
+        self.has_founded_member() && self.reports.values().all(|(it, _)| !it.has_working_order())
+    }
+
+    /// Returns whether a member has reported since this time that it has no order that can go on.
+    pub(super) fn has_reported_no_working_order(&self, peer: &Peer, since: Instant) -> bool {
+        self.reports.get(peer).is_some_and(|(it, at)| *at >= since && !it.has_working_order())
+    }
+
     pub(super) fn has_fresh_report(&self, now: Instant, peer: &Peer) -> bool {
         self.reports.get(peer).is_some_and(|(_, at)| now < *at + FRESH_FOR)
     }
@@ -89,13 +101,11 @@ impl Departures {
         releases.clone().count() > seats.len() / 2 && releases.any(|(report, _)| report.leads)
     }
 
-    /// Starts or stops polling, and returns whether a poll is due now.
-    pub(super) fn take_poll(&mut self, now: Instant, is_polling: bool) -> bool {
-        let is_due = is_polling && self.poll_at.is_none_or(|at| at <= now);
-        if is_due || !is_polling {
-            self.poll_at = is_due.then(|| now + POLL_INTERVAL);
-        }
-        is_due
+    /// Polls at this interval from now on, or stops polling. Returns whether a poll is due now.
+    pub(super) fn take_poll(&mut self, now: Instant, interval: Option<Duration>) -> bool {
+        let pending = self.poll_at.filter(|at| now < *at);
+        self.poll_at = interval.map(|pause| pending.map_or(now + pause, |at| at.min(now + pause)));
+        interval.is_some() && pending.is_none()
     }
 
     pub(super) const fn wake_at(&self) -> Option<Instant> {

@@ -13,6 +13,7 @@ use super::log::{Entry, EntryKind, LOG_MAX, PARCELS_MAX, SETTLED_MAX, View, View
 use super::merge::{STREAM_MAX, Stamp, put_stamps, read_stamps};
 use super::wire::{PeerReader, PeerWriter, SEATS_MAX};
 use crate::machine::Peer;
+use crate::multicast::parcel::NUMBER_MAX;
 use crate::votes::VoteMessage;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,7 +42,7 @@ pub(super) enum Stage {
     Done = 2,
 }
 
-/// The status that members exchange while one of them leaves, or is about to found a group.
+/// The status that members exchange while one of them leaves, is about to found a group, or suspects that the majority is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct MemberReport {
     /// The stage of the sender.
@@ -54,7 +55,12 @@ pub(super) struct MemberReport {
     /// Index of the sender's last view, if the sender has delivered that view, and knows that the recipient is leaving
     /// and has no seat in it. Otherwise 0.
     pub(super) released_in: u64,
+    /// Whether too many of the voters that the sender knows have restarted. Such a sender releases nobody.
+    pub(super) suspects_loss: bool,
 }
+
+/// The value of `released_in` that stands for `suspects_loss` on the wire. Release 0.2.0 takes it for a view that does not exist.
+const SUSPECTS_LOSS: u64 = NUMBER_MAX;
 
 /// New entries from the leader, also a heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -282,12 +288,16 @@ impl AppendResponse {
 }
 
 impl MemberReport {
+    pub(super) const fn has_working_order(&self) -> bool {
+        self.is_founded && !self.suspects_loss
+    }
+
     fn put(&self, out: &mut PeerWriter) {
         out.u8(self.stage as u8);
         out.bool(self.wants_answer);
         out.bool(self.is_founded);
         out.bool(self.leads);
-        out.u64(self.released_in);
+        out.u64(if self.suspects_loss { SUSPECTS_LOSS } else { self.released_in });
     }
 
     fn read(reader: &mut PeerReader<'_, '_>) -> Result<Self, Malformed> {
@@ -297,13 +307,13 @@ impl MemberReport {
             2 => Stage::Done,
             _ => return Err(Malformed("stage")),
         };
-        Ok(Self {
-            stage,
-            wants_answer: reader.bool("answer")?,
-            is_founded: reader.bool("founded")?,
-            leads: reader.bool("lease")?,
-            released_in: reader.number("view")?,
-        })
+        let wants_answer = reader.bool("answer")?;
+        let is_founded = reader.bool("founded")?;
+        let leads = reader.bool("lease")?;
+        let view = reader.number("view")?;
+        let suspects_loss = view == SUSPECTS_LOSS;
+        let released_in = if suspects_loss { 0 } else { view };
+        Ok(Self { stage, wants_answer, is_founded, leads, released_in, suspects_loss })
     }
 }
 
@@ -364,7 +374,7 @@ mod tests {
     use super::*;
     use crate::multicast::parcel::ParcelId;
 
-    fn messages(numbers: [u64; 4], parcels: Vec<(u8, u64)>) -> [OrderMessage; 7] {
+    fn messages(numbers: [u64; 4], parcels: Vec<(u8, u64)>) -> [OrderMessage; 8] {
         let peer = |index: u8| Peer {
             name: NodeName::new([b'a' + index % 7]).unwrap(),
             epoch: BootEpoch(index.into()),
@@ -415,6 +425,15 @@ mod tests {
                 is_founded: true,
                 leads: false,
                 released_in: b,
+                suspects_loss: false,
+            }),
+            OrderMessage::MemberReport(MemberReport {
+                stage: Stage::Staying,
+                wants_answer: true,
+                is_founded: true,
+                leads: false,
+                released_in: 0,
+                suspects_loss: true,
             }),
             OrderMessage::HandOver { epoch, successor: peer(2) },
         ]

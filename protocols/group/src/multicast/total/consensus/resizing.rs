@@ -11,6 +11,7 @@ use rumormill::Instant;
 
 use super::Consensus;
 use crate::machine::Peer;
+use crate::multicast::total::departures::{POLL_INTERVAL, SLOW_POLL_INTERVAL};
 use crate::multicast::total::message::{MemberReport, OrderMessage, Stage};
 use crate::multicast::total::wire::SEATS_MAX;
 use crate::votes::PROMISE;
@@ -159,12 +160,14 @@ impl Consensus {
 
     // ── Reports ─────────────────────────────────────────────────────────────────────────────────
 
-    /// Requests reports at intervals, while this member leaves, leads a voter that leaves, or may found a second group.
+    /// Requests reports at intervals, while this member leaves, leads a voter that leaves, may found a second group, or
+    /// suspects that the majority is lost.
     pub(crate) fn poll_reports(&mut self, now: Instant, taken: u64) {
         let is_polling = self.departures.stage == Stage::Leaving
             || self.may_found_second_group()
             || (self.leading.is_some() && self.is_any_voter_leaving());
-        if self.departures.take_poll(now, is_polling) {
+        let slow_interval = self.majority_loss.map(|_| SLOW_POLL_INTERVAL);
+        if self.departures.take_poll(now, is_polling.then_some(POLL_INTERVAL).or(slow_interval)) {
             self.send_reports(now, taken, true);
         }
     }
@@ -191,9 +194,11 @@ impl Consensus {
         }
     }
 
-    /// Sends a report to the live voters. A member that knows of no other voter addresses all live members instead.
+    /// Sends a report to the live voters. A member that knows of no other voter, or suspects that the majority is lost, addresses
+    /// all live members instead.
     fn send_reports(&mut self, now: Instant, taken: u64, wants_answer: bool) {
-        let peers = self.log.seats().filter(|_| !self.is_only_voter()).unwrap_or(&self.live);
+        let is_for_all = self.is_only_voter() || self.majority_loss.is_some();
+        let peers = self.log.seats().filter(|_| !is_for_all).unwrap_or(&self.live);
         let live = peers.intersection(&self.live);
         for peer in live.filter(|peer| **peer != self.own).cloned().collect::<Vec<_>>() {
             self.send_report(now, peer, taken, wants_answer);
@@ -206,12 +211,14 @@ impl Consensus {
         let releases = self.departures.is_leaving(&to)
             && taken >= view
             && self.log.seats().is_some_and(|seats| !seats.contains(&to));
+        let suspects_loss = self.majority_loss.is_some();
         let report = MemberReport {
             stage: self.departures.stage,
             wants_answer,
             is_founded: self.log.is_founded(),
             leads: self.may_change_view(now),
-            released_in: if releases { view } else { 0 },
+            released_in: if releases && !suspects_loss { view } else { 0 },
+            suspects_loss,
         };
         self.messages.push_back((to, OrderMessage::MemberReport(report).bytes()));
     }
