@@ -305,9 +305,10 @@ fn all_members_refuse_messages_after_a_majority_has_restarted() {
 }
 
 /// The member returns with a list of voters of which three have restarted, but the order has given their seats to the new boots.
+/// The group is idle meanwhile, so each new boot must ask for its snapshot without a message to wake it.
 #[test]
 fn a_member_that_has_missed_a_rolling_restart_refuses_no_message() {
-    for seed in seeds(6) {
+    for seed in seeds(21) {
         let mut cluster = Cluster::with_order(seed, 5);
         cluster.cut_off(0..1);
         for member in 1..4 {
