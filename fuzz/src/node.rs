@@ -182,10 +182,12 @@ impl Run {
 
     /// Forges a message of the relay route. It may refer to a real piece that is on its way.
     fn forge_relay_message(&mut self, draw: &mut Draw<'_>, to: usize) {
-        let mut flying = self.cluster.flying.iter();
-        let real = flying.find_map(|datagram| relay::Numbers::find_in(&datagram.bytes));
-        let user = relay::draw_message(draw, real);
+        let user = relay::draw_message(draw, self.find_real_piece());
         self.send_forged(draw, to, &[bytes_of(&Message::User(&user))]);
+    }
+
+    fn find_real_piece(&self) -> Option<relay::Numbers> {
+        self.cluster.flying.iter().find_map(|datagram| relay::Numbers::find_in(&datagram.bytes))
     }
 
     fn send_forged(&mut self, draw: &mut Draw<'_>, to: usize, messages: &[Vec<u8>]) {
@@ -220,9 +222,13 @@ impl Run {
         let from = home(draw.below(NAMES.len()));
         let Some(end) = self.cluster.accept(at, from) else { return };
         let mut bytes = encoded(|out| put_label(out, &self.base.label));
-        bytes.extend(match draw.below(4) {
-            0 => encoded(|out| put_user_message(out, draw.bytes(300))),
-            1 => encoded(|out| draw.ping().encode(out)),
+        bytes.extend(match draw.below(8) {
+            0 | 4 => encoded(|out| put_user_message(out, draw.bytes(300))),
+            1 | 5 => encoded(|out| draw.ping().encode(out)),
+            6 => {
+                let accounts = relay::draw_accounts(draw, self.find_real_piece());
+                encoded(|out| put_user_message(out, &accounts))
+            }
             _ => push_pull(draw),
         });
         if !self.cluster.peers[at].node.keyring().is_empty() && !draw.once_in(8) {

@@ -176,6 +176,20 @@ fn draw_segment(draw: &mut Draw<'_>, piece: &[u8]) -> Vec<u8> {
     [BUNDLE, &[SEGMENT, 0, 0], &[0; 4], &len, &[count, index], bytes.unwrap_or_default()].concat()
 }
 
+/// Draws the accounts of a witness, which travel on a stream.
+pub(super) fn draw_accounts(draw: &mut Draw<'_>, real: Option<Numbers>) -> Vec<u8> {
+    let mut out = [CONTROL, &[14, 0, 0]].concat();
+    for _ in 0..draw.byte() % 4 {
+        out.extend(real.filter(|_| draw.once_in(2)).map_or([0; 8], |numbers| numbers.feed));
+        put_numbers(&mut out, draw, 3);
+        out.push(draw.byte());
+        let origin = draw.pick(&NAMES).as_bytes();
+        out.push(u8::try_from(origin.len()).expect("the name is short"));
+        out.extend(origin);
+    }
+    out
+}
+
 fn draw_control(draw: &mut Draw<'_>, Numbers { ticket, feed }: Numbers) -> Vec<u8> {
     let (kind, channel) =
         draw.pick(&[(0, 0), (1, 0), (2, 0), (3, 0), (3, 2), (4, 0), (5, 0), (6, 0), (12, 0)]);

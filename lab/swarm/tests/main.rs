@@ -7,6 +7,7 @@
 mod bursts;
 mod check;
 mod contract;
+mod delivery;
 mod direct;
 mod explore;
 mod fields;
