@@ -104,13 +104,14 @@ pub enum EventKind {
         payload: Bytes,
     },
     /// A member answered a probe over TCP, but neither directly nor indirectly over UDP. A firewall may be blocking
-    /// UDP. The member's state does not change. Reported for every such probe.
+    /// UDP. The member's state does not change. Reported for every such probe, until datagrams take a
+    /// [tunnel](Reach::Tunneled).
     DatagramsLost {
         /// Name of the member.
         name: NodeName,
     },
-    /// A member has become reachable or unreachable over UDP or TCP. Reported once per change. TCP counts as
-    /// unreachable after two failed streams.
+    /// A member has become reachable or unreachable over UDP or TCP, or datagrams for it have begun or ceased to take a
+    /// tunnel. Reported once per change. TCP counts as unreachable after two failed streams.
     ReachChanged {
         /// Name of the member.
         name: NodeName,
@@ -457,7 +458,7 @@ pub enum Sender {
 /// Kind of delivery of a message for one recipient.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Delivery {
-    /// A single datagram without acknowledgement.
+    /// A single datagram without acknowledgement. It may be lost or arrive twice.
     BestEffort,
     /// A stream: in order, at most once, and acknowledged or reported as failed. See
     /// [`Node::send_reliable`](crate::Node::send_reliable).

@@ -37,7 +37,7 @@ pub(crate) enum Intent {
     Ping { target: MemberId, seq: SeqNo },
     /// Ping `target` outside this node's own probes: for another member, or to check its source address.
     RelayedPing { target: MemberId, seq: SeqNo },
-    /// Ping `target` to measure its packet loss or its distance.
+    /// Ping `target` to measure its packet loss or its distance, or to test whether UDP reaches it. This ping never takes a tunnel.
     LossCheckPing { target: MemberId, seq: SeqNo },
     /// Ping the name of `target` at its old or its new address, to check a move.
     MovePing { target: MemberId, to: SocketAddr, seq: SeqNo },

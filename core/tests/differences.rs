@@ -19,6 +19,11 @@ fn rare_push_pulls() -> Config {
     }
 }
 
+/// Settings under which, besides, no stream is left for a tunnel. A node whose datagrams are cut then misses all gossip.
+fn without_tunnels() -> Config {
+    Config { streams_per_peer_max: 1, ..rare_push_pulls() }
+}
+
 /// A cluster whose news has ebbed.
 fn quiet(size: usize, config: &Config) -> Cluster {
     let mut cluster = Cluster::joined(size, config);
@@ -42,7 +47,7 @@ fn pulled(cluster: &Cluster, index: usize) -> u64 {
 
 #[test]
 fn a_missed_update_is_fetched_without_the_rest_of_the_table() {
-    let mut cluster = quiet(12, &rare_push_pulls());
+    let mut cluster = quiet(12, &without_tunnels());
     cluster.act(0, |node, now| node.set_tags(now, [("role", "web")])).unwrap();
     deafen_last(&mut cluster, 3 * SECOND);
     assert!((0..11).all(|index| cluster.node(index).gauges().updates_waiting() == 0));
@@ -59,7 +64,7 @@ fn a_missed_update_is_fetched_without_the_rest_of_the_table() {
 
 #[test]
 fn a_missed_death_becomes_a_suspicion_that_takes_the_shortest_time() {
-    let config = Config { suspicion_max_mult: 64, ..rare_push_pulls() };
+    let config = Config { suspicion_max_mult: 64, ..without_tunnels() };
     let mut cluster = quiet(5, &config);
     // Node 4 hears nothing of node 3's end, and takes all others for alive.
     let deaf = Config { probe_interval: None, ..config.clone() };

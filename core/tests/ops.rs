@@ -33,7 +33,8 @@ fn without_datagrams(config: &Config) -> Cluster {
 
 #[test]
 fn a_member_that_only_streams_reach_stays_alive_and_is_told_of() {
-    let mut cluster = without_datagrams(&Config::memberlist());
+    // Members that look like those of memberlist get no tunnels.
+    let mut cluster = without_datagrams(&Config { advertise: false, ..Config::memberlist() });
     cluster.run_for(60 * SECOND);
     for index in 0..2 {
         let stats = cluster.node(index).stats();
@@ -52,6 +53,33 @@ fn a_member_that_only_streams_reach_stays_alive_and_is_told_of() {
     let is_well = |cluster: &Cluster| member(cluster, 0, 1).reach == Reach::Both;
     assert!(cluster.run_until(5 * SECOND, is_well));
     assert_eq!(reaches(&cluster.facts(0)), [Reach::Both]);
+}
+
+#[test]
+fn a_tunnel_is_reported_and_replaces_the_fallback_probes() {
+    let mut cluster = without_datagrams(&Config::memberlist());
+    cluster.run_for(60 * SECOND);
+    let stats = cluster.node(0).stats();
+    assert!(stats.probes_failed == 0 && stats.probes_by_stream_only <= 1, "{stats:?}");
+    assert_eq!(reaches(&cluster.facts(0)).last(), Some(&Reach::Tunneled));
+    let figures = cluster.node(0).figures();
+    assert!(figures.contains("\nrumormill_members_tunneled 1\n"), "{figures}");
+    assert!(figures.contains("\nrumormill_members_streams_only 0\n"), "{figures}");
+    cluster.heal();
+    cluster.run_for(5 * SECOND);
+    assert_eq!(reaches(&cluster.facts(0)), [Reach::Both]);
+}
+
+/// Node 1 is like a member that advertises a wrong address: it reaches node 0, but nothing reaches node 1.
+#[test]
+fn a_member_that_cannot_be_dialled_gets_no_tunnel_although_it_has_dialled() {
+    let mut cluster = Cluster::joined(2, &Config::memberlist());
+    cluster.cut_datagrams(0, 1);
+    cluster.cut_streams(0, 1);
+    let is_dead = |cluster: &Cluster| cluster.state(0, 1) == Some(MemberState::Dead);
+    assert!(cluster.run_until(60 * SECOND, is_dead));
+    let stats = cluster.node(0).stats();
+    assert!(stats.tunnel_packets_received > 0 && stats.tunnel_packets_sent == 0, "{stats:?}");
 }
 
 fn reaches(facts: &[EventKind]) -> Vec<Reach> {
@@ -125,7 +153,8 @@ fn an_old_peer_is_not_probed_over_streams() {
 #[test]
 fn a_stream_ping_ends_with_its_probe() {
     let config = Config { push_pull_interval: None, heal_interval: None, ..Config::memberlist() };
-    let mut cluster = Cluster::joined(2, &config);
+    // A member that looks like one of memberlist is not dialled for a tunnel.
+    let mut cluster = Cluster::joined(2, &Config { advertise: false, ..config });
     cluster.cut(0, 1);
     cluster.cut(1, 0);
     let before = cluster.node(0).stats().streams;

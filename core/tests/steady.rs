@@ -12,7 +12,16 @@ const SECOND: Duration = Duration::from_secs(1);
 const SICK: usize = 1;
 
 fn world(size: usize) -> Cluster {
-    let quiet = still(Config::memberlist());
+    world_with(size, Config::memberlist())
+}
+
+/// Returns a world whose limits leave no stream for a tunnel, so that a cut path stays cut.
+fn world_without_tunnels(size: usize) -> Cluster {
+    world_with(size, Config { streams_per_peer_max: 1, ..Config::memberlist() })
+}
+
+fn world_with(size: usize, config: Config) -> Cluster {
+    let quiet = still(config);
     let probing = Config { probe_interval: Some(SECOND), ..quiet.clone() };
     let config = |index| if index == 0 { probing.clone() } else { quiet.clone() };
     let mut world = Cluster::with(size, config);
@@ -176,7 +185,7 @@ fn a_member_gets_at_most_six_pings_for_its_strikes_and_none_for_the_first() {
 
 #[test]
 fn a_node_whose_own_probes_are_missed_excludes_nobody() {
-    let mut world = world(6);
+    let mut world = world_without_tunnels(6);
     // Relays still get answers from these two, so neither is suspected.
     world.cut_datagrams(4, 0);
     world.cut_datagrams(5, 0);
@@ -196,7 +205,7 @@ fn a_path_that_loses_everything_is_no_reason_for_a_suspicion() {
 
 #[test]
 fn a_loss_check_does_not_spend_the_transmissions_of_a_rumour() {
-    let mut world = world(6);
+    let mut world = world_without_tunnels(6);
     world.cut_datagrams(SICK, 0);
     assert!(world.run_until(20 * SECOND, |world| world.node(0).stats().loss_checks > 0));
     world.act(0, |node, now| node.broadcast(now, Channel(1), b"news")).unwrap();

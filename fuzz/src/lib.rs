@@ -7,7 +7,7 @@
 //! | [`stream`] | all bytes of a stream | encrypted or compressed they say the same as without; any way to cut them into pieces gives the same result, in the inbox and in the node; the stream is closed exactly once; the answer is a whole message |
 //! | [`envelope`] | a user message | envelope, sections and tag come back byte for byte; a rumour is told once and forwarded as it came, one hop further; a piece is told at most once and unchanged; no subtree gives a member two copies |
 //! | [`roundtrip`] | random bytes | any message, envelope, sections or tag, in any layers, comes back as the same |
-//! | [`node`] | random bytes | three nodes get packets real and forged, the relay route's among them, streams, time, their users; whatever happens they keep their invariants and limits, and never ask to be woken at once |
+//! | [`node`] | random bytes | three nodes get packets real and forged, the relay route's among them, streams, tunnels real and forged, time, their users; whatever happens they keep their invariants and limits, and never ask to be woken at once |
 //!
 //! Six more targets need other crates, and so a feature: `--features store`, or `--all-features`. Their checks stand
 //! elsewhere, and tests of those crates run them too:

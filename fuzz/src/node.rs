@@ -5,16 +5,16 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use rumormill::wire::keyring::Version;
-use rumormill::wire::message::{Message, PushPullHeader};
+use rumormill::wire::message::{Message, NodeAddr, Ping, PushPullHeader, Source};
 use rumormill::wire::packet::put_label;
 use rumormill::wire::stream::put_user_message;
 use rumormill::{
-    Channel, Config, Delivery, Instant, Key, Keyring, Mode, NodeName, StreamInput, Verdict,
+    Channel, Config, Delivery, Instant, Key, Keyring, Mode, NodeName, SeqNo, StreamInput, Verdict,
 };
 
 use super::cluster::{Cluster, Datagram, home, params_of, push_bounded};
 use super::draw::{Draw, NAMES};
-use super::world::{bytes_of, datagram, sealed, sealed_stream};
+use super::world::{bytes_of, datagram, sealed, sealed_answer, sealed_stream};
 use super::{encoded, hash, relay};
 
 /// Minimum number of inputs in a run: when the fuzzer's bytes are exhausted, bytes derived from their hash take over.
@@ -23,6 +23,9 @@ const EXTRA_ENTROPY_LEN: usize = 4_096;
 
 /// Maximum number of steps in a run.
 const STEPS_MAX: usize = 400;
+
+/// Number of rounds for which a firewall drops all datagrams. They suffice for a join, a probe and the opening of tunnels.
+const BLOCKED_ROUNDS: usize = 60;
 
 /// One to three nodes through packets real and forged, streams, time, and all that their users may
 /// do. Returns how many inputs they got.
@@ -133,8 +136,10 @@ impl Run {
             6..9 => self.forge(draw, at),
             9 => self.forge_relay_message(draw, at),
             10..14 => self.cluster.pass_to_next(),
+            14 if draw.once_in(4) => self.block_udp(),
             14 => self.cluster.pass(Duration::from_millis(draw.u16().into())),
             15..21 => self.stream(draw, at),
+            21 if draw.once_in(4) => self.forge_tunnel(draw, at),
             21 => self.forge_stream(draw, at),
             22..24 => self.rumors(draw, at),
             24 => self.send(draw, at),
@@ -238,6 +243,51 @@ impl Run {
             bytes.truncate(draw.below(bytes.len()));
         }
         self.cluster.happens(at, end, StreamInput::Bytes(&bytes));
+    }
+
+    /// Somebody with the label and the first key opens a tunnel in any member's name, and writes one frame.
+    fn forge_tunnel(&mut self, draw: &mut Draw<'_>, at: usize) {
+        let Some(end) = self.cluster.accept(at, home(draw.below(NAMES.len()))) else { return };
+        let named = NodeAddr::from(home(draw.below(NAMES.len())));
+        let addr = [b"RM\x1d\x04\0\0", named.ip_bytes()].concat();
+        let source = Source { addr: addr[..].into(), port: named.port, ..Source::default() };
+        let mut hello = encoded(|out| put_label(out, &self.base.label));
+        hello.extend(encoded(|out| Ping { seq: SeqNo(0), source, ..Ping::default() }.encode(out)));
+
+        let is_sealed = !self.cluster.peers[at].node.keyring().is_empty();
+        let mut datagrams = Vec::new();
+        for _ in 0..draw.below(4) {
+            let plain = datagram(&self.base.label, &[bytes_of(&draw.message())]);
+            let bytes = if is_sealed { sealed(&plain, Version::Plain) } else { plain };
+            datagrams.extend(u16::try_from(bytes.len()).expect("it is short").to_be_bytes());
+            datagrams.extend(bytes);
+        }
+        datagrams.extend(draw.bytes(8));
+        let mut frame = encoded(|out| put_user_message(out, &datagrams));
+        if is_sealed {
+            hello = sealed_stream(&hello, Version::Plain);
+            frame = sealed_answer(&frame, Version::Plain, &self.base.label);
+        }
+        let len = u32::try_from(frame.len()).expect("it is short").to_be_bytes();
+        for bytes in [&hello[..], &len, &frame] {
+            self.cluster.happens(at, end, StreamInput::Bytes(bytes));
+        }
+    }
+
+    /// A firewall drops all datagrams for a while, and streams work. Later steps then meet tunnels in every stage.
+    fn block_udp(&mut self) {
+        for _ in 0..BLOCKED_ROUNDS {
+            self.cluster.pass_to_next();
+            for at in 0..self.cluster.peers.len() {
+                for end in (0..self.cluster.ends(at)).rev() {
+                    if end < self.cluster.ends(at) {
+                        self.cluster.proceeds(at, end, usize::MAX);
+                        self.cluster.drain(at);
+                    }
+                }
+            }
+            self.cluster.flying.clear();
+        }
     }
 
     // ── Users ───────────────────────────────────────────────────────────────────────────────────

@@ -58,8 +58,8 @@ pub use network::{Latency, Network, PIECE_LEN, Streams};
 pub use process::{App, Ctl, ProcessId, Silent, Spawn};
 pub use trace::{Hash, Tracer};
 pub use world::{
-    Bandwidth, Distortion, HEADERS_LEN, LineId, Link, PAUSED_MAX, Unwatched, WAITING_MAX, Watch,
-    World, WorldStats, intercept,
+    Bandwidth, Distortion, Firewall, HEADERS_LEN, LineId, Link, PAUSED_MAX, Unwatched, WAITING_MAX,
+    Watch, World, WorldStats, intercept,
 };
 
 /// Compiles the README.

@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use rumormill::{Channel, Delivery, Event, EventKind, Instant, Params};
-use rumormill_sim::{App, Bandwidth, Ctl, Link, Network, ProcessId, Ratio, Spawn, World};
+use rumormill_sim::{App, Bandwidth, Ctl, Firewall, Link, Network, ProcessId, Ratio, Spawn, World};
 
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
@@ -50,6 +50,24 @@ fn total_loss_blocks_udp_and_spares_streams() {
         send(&mut world, from, to, 2, Delivery::Reliable);
         world.run_for(SECOND);
         assert_eq!(lengths(&world, to), [2]);
+    }
+}
+
+#[test]
+fn a_firewall_drops_the_datagrams_of_its_directions_and_spares_streams() {
+    use Firewall::{Both, Inbound, Open, Outbound};
+    for (firewall, expected) in
+        [(Open, [2, 2]), (Inbound, [1, 2]), (Outbound, [2, 1]), (Both, [1, 1])]
+    {
+        let mut world = trio();
+        world.set_firewall(id(1), firewall);
+        let arrived = [(0, 1), (1, 0)].map(|(from, to)| {
+            send(&mut world, from, to, 1, Delivery::BestEffort);
+            send(&mut world, from, to, 2, Delivery::Reliable);
+            world.run_for(100 * MS);
+            lengths(&world, to).len()
+        });
+        assert_eq!(arrived, expected, "{firewall:?}");
     }
 }
 

@@ -104,10 +104,9 @@ fn links_that_lose_every_datagram_keep_nodes_together_by_streams() {
     join_all(&mut world);
     // The push/pull of a join is a stream, which whoever carries it repeats until it arrives.
     assert!(world.run_until(5 * SECOND, |world| sees(world, 0) == 2));
-    let by_stream = |world: &World<Notebook>| {
-        world.node(ProcessId::new(0)).unwrap().stats().probes_by_stream_only
-    };
-    assert!(world.run_until(60 * SECOND, |world| by_stream(world) >= 10), "its probes are lost");
+    world.run_for(30 * SECOND);
+    let stats = world.node(ProcessId::new(0)).unwrap().stats();
+    assert!(stats.probes_failed == 0 && stats.tunnel_packets_sent >= 20, "{stats:?}");
     assert_eq!(sees(&world, 0), 2);
     assert!(world.stats().lost > 0);
     assert_eq!(world.stats().lost, world.stats().datagrams);

@@ -82,8 +82,12 @@ pub enum Reach {
     Both,
     /// Reachable by datagrams but not by streams: the member stays, but this node cannot exchange state with it.
     DatagramsOnly,
-    /// Reachable by streams but not by datagrams: this node probes it, and exchanges state with it, only over streams.
+    /// Reachable by streams but not by datagrams, and without a tunnel: this node probes it, and exchanges state with it, only
+    /// over streams. Broadcasts and other datagrams do not reach the member.
     StreamsOnly,
+    /// Reachable only by streams, but this node's datagrams take a stream too, a *tunnel*. Everything works, although a lost packet
+    /// delays all datagrams behind it. Members of release 0.2.0 and of memberlist have no tunnels.
+    Tunneled,
 }
 
 impl fmt::Display for Reach {
@@ -92,6 +96,7 @@ impl fmt::Display for Reach {
             Self::Both => "datagrams and streams",
             Self::DatagramsOnly => "datagrams only",
             Self::StreamsOnly => "streams only",
+            Self::Tunneled => "streams only (tunnel)",
         })
     }
 }

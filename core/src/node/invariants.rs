@@ -21,6 +21,7 @@ impl Node {
         self.cx.outbox.check();
         self.streams.check();
         self.direct.check(&self.streams);
+        self.tunnels.check(&self.streams);
     }
 
     /// Counts a drain, and checks the invariants if enough drains have passed to pay for that.

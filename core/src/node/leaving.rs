@@ -265,8 +265,17 @@ impl Node {
     }
 
     fn continue_announcement(&mut self) {
-        let Self { cx, membership, streams, broadcast, serf, direct, leave: Some(leave), .. } =
-            self
+        let Self {
+            cx,
+            membership,
+            streams,
+            broadcast,
+            serf,
+            direct,
+            tunnels,
+            leave: Some(leave),
+            ..
+        } = self
         else {
             return;
         };
@@ -275,7 +284,8 @@ impl Node {
             membership.begin_leaving(cx, leave.ends_by.min(cx.now + ANNOUNCEMENT_MAX));
         }
         let Some(deadline) = membership.leaving().deadline() else { return };
-        if cx.now < deadline && (!membership.is_leave_announced() || direct.is_busy(cx, streams)) {
+        let is_busy = direct.is_busy(cx, streams) || tunnels.is_busy(streams);
+        if cx.now < deadline && (!membership.is_leave_announced() || is_busy) {
             return;
         }
         // Before the deadline, only exempt messages can be left.

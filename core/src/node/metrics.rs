@@ -9,6 +9,7 @@ use core::time::Duration;
 
 use super::{BroadcastRoute, Node};
 use crate::identity::NodeName;
+use crate::membership::member::Reach;
 use crate::time::Instant;
 
 /// Time for which a rejected packet counts as recent. A misconfigured node retries its seeds every 30 s by default, so
@@ -39,6 +40,7 @@ impl Node {
             let _ = writeln!(out, "rumormill_members{{state=\"{state}\"}} {members}");
         }
         self.add_steady_view(&mut out);
+        self.add_reach(&mut out);
         self.add_counters(&mut out);
         self.add_path_counters(&mut out);
         self.add_relay_gauges(&mut out);
@@ -76,6 +78,17 @@ impl Node {
             let reason = exclusion.reason;
             let _ = writeln!(out, "{name}{{member=\"{member}\",reason=\"{reason}\"}} 1");
         }
+    }
+
+    fn add_reach(&self, out: &mut String) {
+        let count = |reach| self.members().live().filter(|it| it.reach == reach).count() as u64;
+        let help =
+            "Live members that UDP does not reach, and whose datagrams take a tunnel over TCP.";
+        add(out, "members_tunneled", "gauge", help, count(Reach::Tunneled));
+        let help = "Live members that only TCP reaches, without a tunnel. They get no broadcasts.";
+        add(out, "members_streams_only", "gauge", help, count(Reach::StreamsOnly));
+        let help = "Datagrams that took a tunnel over TCP instead of UDP.";
+        add(out, "tunnel_packets_sent_total", "counter", help, self.stats().tunnel_packets_sent);
     }
 
     fn add_left_behind(&self, out: &mut String) {

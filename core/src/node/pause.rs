@@ -25,6 +25,7 @@ impl Node {
         self.streams.postpone(lost);
         self.broadcast.postpone(self.cx.now, lost);
         self.direct.postpone(lost);
+        self.tunnels.postpone(lost);
         if let Some(leave) = &mut self.leave {
             leave.postpone(lost);
         }

@@ -1,4 +1,4 @@
-//! Streams that stay open and carry frames in both directions at once. Direct messages use them.
+//! Streams that stay open and carry frames in both directions at once. Direct messages and tunnels use them.
 //!
 //! A duplex stream starts with an ordinary request and answer. After that, each message is a *frame* with a four-byte
 //! length prefix. The prefix is needed because the parser ([`Inbox`]) does not report where a message ends.

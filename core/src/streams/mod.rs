@@ -1,8 +1,8 @@
 //! The node's streams, such as TCP connections, with their buffers and limits (`docs/reference/protocol.md#streams`).
 //!
 //! The node opens no sockets itself. It asks its runtime to connect, write and close, and the runtime reports back with
-//! a [`StreamInput`]. Streams carry push/pull exchanges, fallback probes, broadcasts that exceed a datagram, and
-//! reliable direct messages. Most streams carry one request and its answer, and pass through these phases:
+//! a [`StreamInput`]. Streams carry push/pull exchanges, fallback probes, broadcasts that exceed a datagram, reliable
+//! direct messages, and tunnels. Most streams carry one request and its answer, and pass through these phases:
 //!
 //! ```text
 //! we dial:    Connecting ─► Writing ─► Waiting ─► merged, closed

@@ -29,7 +29,7 @@
 //! | 9 | see `nearby` |
 //! | 10 | see `difference` |
 //! | 11, 12 | see `relay` |
-//! | 13 | see `session` |
+//! | 13 | see `session` and `tunnel` |
 //! | 14 | see `bundle` |
 //!
 //! A node counts and drops a message of an unknown kind. Envelopes are sent only to members that advertise support (see

@@ -22,6 +22,7 @@
 //! | `paths` | distance vectors and subtrees, by which relayed broadcasts follow the network's paths |
 //! | `span` | the ranges of members that `relay` and `paths` name |
 //! | `session` | handshake, batches and acknowledgements of reliable direct messages |
+//! | `tunnel` | handshake and frames of the streams that carry datagrams |
 //! | `speaker` | identification of a sender whose source address is unknown |
 //! | `nearby` | discovery of nearby members, and links with them |
 //! | [`difference`] | digests and inventories of member tables |
@@ -54,6 +55,7 @@ mod span;
 pub(crate) mod speaker;
 pub mod stream;
 pub mod tags;
+pub(crate) mod tunnel;
 pub(crate) mod user;
 mod writer;
 

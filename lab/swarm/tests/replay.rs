@@ -10,9 +10,9 @@ use rumormill_sim::Tracer;
 /// what a seed draws or of a random stream changes them, and is then named in the message of the
 /// commit that replaces them; anything else that does is a bug.
 const PINNED: [(u64, &str); 3] = [
-    (1, "bbbbc785c26785836dc2c41e1767e6e5"),
-    (12, "2f2fbde45a4804ff990900062cf3f325"),
-    (16, "ab6309d76731064a8ef776fef7f6cfd6"),
+    (1, "26f2cd344495e6a9e8566984f1a7ce36"),
+    (12, "51d7459252dc4db7771a0aae972c6e20"),
+    (16, "759c612cc5a47a274944f664896fa507"),
 ];
 
 #[test]

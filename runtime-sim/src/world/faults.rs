@@ -40,6 +40,20 @@ pub enum Link {
     Clogged,
 }
 
+/// The datagrams that the firewall of a process drops. Streams always pass.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Firewall {
+    /// All datagrams pass.
+    #[default]
+    Open,
+    /// The datagrams to the process are dropped.
+    Inbound,
+    /// The datagrams from the process are dropped.
+    Outbound,
+    /// The datagrams from and to the process are dropped.
+    Both,
+}
+
 /// A link that is not open, and its waiting messages.
 #[derive(Debug, Default)]
 pub(super) struct ClosedLink {
@@ -60,6 +74,7 @@ pub(super) struct ProcessFaults {
     lag: Duration,
     /// Share of the datagrams from the process, and of the datagrams to the process, that are lost.
     loss: Ratio,
+    firewall: Firewall,
     /// Share of the packets to the process that are lost, segments of streams included.
     inbound_loss: Ratio,
     /// Share of the packets from the process that are lost, segments of streams included.
@@ -191,6 +206,18 @@ impl<A: App, W: Watch> World<A, W> {
     /// Streams are not affected, so [`Ratio::ONE`] models a firewall that blocks UDP and permits TCP.
     pub fn set_loss(&mut self, id: ProcessId, loss: Ratio) {
         self.processes[id.index()].faults.loss = loss;
+    }
+
+    /// Sets which datagrams the firewall of a process drops. The nodes then carry their datagrams over streams.
+    pub fn set_firewall(&mut self, id: ProcessId, firewall: Firewall) {
+        self.processes[id.index()].faults.firewall = firewall;
+    }
+
+    /// Returns whether the firewall of its sender or of its receiver drops a datagram.
+    pub(super) fn filters(&self, from: ProcessId, to: ProcessId) -> bool {
+        let [sender, receiver] = [from, to].map(|id| self.processes[id.index()].faults.firewall);
+        matches!(sender, Firewall::Outbound | Firewall::Both)
+            || matches!(receiver, Firewall::Inbound | Firewall::Both)
     }
 
     /// Decides at random whether a datagram is lost at its sender or its receiver.

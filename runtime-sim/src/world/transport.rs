@@ -61,6 +61,10 @@ impl<A: App, W: Watch> World<A, W> {
         if let Some(fate) = self.intercept_datagram(from, sender, to, bytes) {
             return fate;
         }
+        if self.filters(from, to) {
+            self.stats.filtered += 1;
+            return Sent::Lost;
+        }
         if self.loses(from, to) {
             self.stats.lost += 1;
             return Sent::Lost;

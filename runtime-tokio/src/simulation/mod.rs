@@ -217,6 +217,7 @@ impl Simulation {
     }
 
     /// Drops all datagrams from and to a host until [`heal`](Self::heal), like a firewall that is open only for TCP.
+    /// After about a second, the members send their datagrams through [tunnels](rumormill::Reach::Tunneled) instead.
     #[track_caller]
     pub fn block_udp(&self, host: &str) {
         self.0.change_host(host, |host| host.is_udp_blocked = true);

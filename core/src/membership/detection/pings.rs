@@ -32,6 +32,8 @@ const HEADERS_LEN: usize = 28;
 #[derive(Debug)]
 pub(crate) struct Answers {
     pub(crate) datagram_len: usize,
+    /// Whether the datagram has arrived through a tunnel.
+    pub(crate) is_tunneled: bool,
     pub(crate) given: usize,
     /// Whether the datagram acknowledges one of our probes. That proves that its sender receives our datagrams.
     pub(crate) has_our_ack: bool,
@@ -41,6 +43,21 @@ pub(crate) struct Answers {
     pub(crate) digest: Option<TableDigest>,
     /// Whether the datagram contains a message that we can only process if we know which member sent it.
     pub(crate) needs_sender: bool,
+}
+
+impl Answers {
+    /// Returns the state for a datagram of `datagram_len` bytes that has arrived by UDP.
+    pub(crate) const fn new(datagram_len: usize) -> Self {
+        Self {
+            datagram_len,
+            is_tunneled: false,
+            given: 0,
+            has_our_ack: false,
+            acked_by: None,
+            digest: None,
+            needs_sender: false,
+        }
+    }
 }
 
 impl Membership {
@@ -198,11 +215,14 @@ impl Membership {
             answers.has_our_ack = true;
             return self.on_probe_ack(cx, streams, from, ack);
         }
-        if self.prober.loss_check.as_mut().is_some_and(|check| check.on_ack(ack.seq)) {
+        // The steady view judges the path of datagrams, and a tunnel would hide that path's losses and add its own delay.
+        let is_measured = !answers.is_tunneled;
+        if is_measured && self.prober.loss_check.as_mut().is_some_and(|it| it.on_ack(ack.seq)) {
             return;
         }
         let Some(ping) = self.indirect_pings.take(ack.seq) else {
-            let is_matched = self.moves.on_ack(ack.seq) || self.steady.on_ack(cx, ack.seq);
+            let is_matched =
+                self.moves.on_ack(ack.seq) || is_measured && self.steady.on_ack(cx, ack.seq);
             cx.stats.acks_unmatched += u64::from(!is_matched);
             return;
         };

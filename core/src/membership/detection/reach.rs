@@ -1,7 +1,8 @@
 //! Tracks whether each member is reachable by datagrams (UDP) and by streams (TCP).
 //!
 //! A firewall may pass only one of the two, which is easy to overlook (memberlist #264). If streams are blocked, the
-//! cluster looks healthy but cannot exchange state. If datagrams are blocked, every probe needs its fallback stream.
+//! cluster looks healthy but cannot exchange state. If datagrams are blocked, every probe needs its fallback stream,
+//! until the datagrams take a [tunnel](crate::tunnel).
 //!
 //! Probes test datagrams, and each outgoing stream tests streams. One failed stream proves nothing, because the member
 //! may have been overloaded. After a failure, each probe of that member therefore also opens a stream. An answer clears
@@ -12,6 +13,7 @@ use core::net::SocketAddr;
 
 use crate::context::Context;
 use crate::event::EventKind;
+use crate::membership::Membership;
 use crate::membership::member::{MemberId, MemberState, Reach};
 use crate::membership::table::Table;
 
@@ -25,6 +27,8 @@ const STREAM_FAILURES_MIN: u8 = 2;
 #[derive(Clone, Copy, Debug, Default)]
 struct TransportFailures {
     datagrams_lost: bool,
+    /// Whether this node's datagrams for the member take a tunnel.
+    is_tunneled: bool,
     stream_failures: u8,
     /// Whether the member has acknowledged a probe by datagram since the first of those stream failures. A process that
     /// was killed refuses streams too, and only such an ack shows that its datagrams still get through.
@@ -37,13 +41,15 @@ impl TransportFailures {
             Reach::StreamsOnly
         } else if self.stream_failures >= STREAM_FAILURES_MIN && self.has_acked_since {
             Reach::DatagramsOnly
+        } else if self.is_tunneled {
+            Reach::Tunneled
         } else {
             Reach::Both
         }
     }
 
     const fn is_none(self) -> bool {
-        !self.datagrams_lost && self.stream_failures == 0
+        !self.datagrams_lost && !self.is_tunneled && self.stream_failures == 0
     }
 }
 
@@ -99,7 +105,8 @@ impl Reachability {
     /// Records that a probe was answered only over a stream.
     pub(super) fn on_stream_only_ack(&mut self, cx: &mut Context, table: &Table, member: MemberId) {
         self.change_and_report(cx, table, member, |failures| {
-            *failures = TransportFailures { datagrams_lost: true, ..TransportFailures::default() };
+            failures.datagrams_lost = true;
+            (failures.stream_failures, failures.has_acked_since) = (0, false);
         });
     }
 
@@ -144,6 +151,32 @@ impl Reachability {
     pub(crate) fn check(&self) {
         assert!(self.0.len() <= TRACKED_MAX, "the troubled members stay within their limit");
         assert!(self.0.values().all(|failures| !failures.is_none()), "no trouble, no entry");
+    }
+}
+
+impl Membership {
+    /// Records whether this node's datagrams for the member at an address take a tunnel.
+    pub(crate) fn set_tunneled(&mut self, cx: &mut Context, peer: SocketAddr, is_tunneled: bool) {
+        let Some(member) = self.find_live_member_at(peer) else { return };
+        self.reachability.change_and_report(cx, &self.table, member, |failures| {
+            // A new tunnel is taken to work. If the next probe needs its fallback stream nevertheless, the fault shows again.
+            failures.datagrams_lost &= failures.is_tunneled || !is_tunneled;
+            failures.is_tunneled = is_tunneled;
+        });
+    }
+
+    /// Records that a frame has arrived through the tunnel from an address. If this node's datagrams take a tunnel too, both
+    /// directions work again.
+    pub(crate) fn on_tunnel_frame(&mut self, cx: &mut Context, peer: SocketAddr) {
+        let Some(member) = self.find_live_member_at(peer) else { return };
+        self.reachability.change_and_report(cx, &self.table, member, |failures| {
+            failures.datagrams_lost &= !failures.is_tunneled;
+        });
+    }
+
+    fn find_live_member_at(&self, addr: SocketAddr) -> Option<MemberId> {
+        let is_live = |&id: &MemberId| self.table.get(id).is_some_and(|it| it.state.is_live());
+        self.table.find_member_at(addr).filter(is_live)
     }
 }
 

@@ -88,8 +88,10 @@ impl<'a> Simulation<'a> {
             let mut settings = Settings::new(PRESET, spec.mode(), spec.overrides(index));
             settings.neighbors = spec.links(index).iter().map(|&end| addrs[end]).collect();
             settings.follow_paths = spec.follows_paths();
-            let params =
-                Params::try_from(Config { seen_for: SEEN_FOR, ..running_config(&settings) })?;
+            // Streams do not travel along the wires, so a tunnel would bypass a congested link.
+            let config =
+                Config { seen_for: SEEN_FOR, stream_pings: false, ..running_config(&settings) };
+            let params = Params::try_from(config)?;
             spawns.push((Spawn::numbered(index, params), Silent));
         }
         let active_at = vec![Instant::ZERO; addrs.len()];

@@ -76,6 +76,8 @@ pub(super) struct Counters {
     refused: u64,
     /// Probes and indirect probe requests that were handled without a direct ack, by relaying or refusing them.
     questions: u64,
+    /// Datagrams that took a tunnel. The checker cannot see them, because they leave as the bytes of a stream.
+    tunneled: u64,
     events_dropped: u64,
     told: ObservedCounts,
 }
@@ -106,6 +108,7 @@ impl Counters {
                 + stats.relays_refused
                 + stats.outbox_overflows
                 + stats.packets_unfit,
+            tunneled: stats.tunnel_packets_sent,
             events_dropped: stats.events_dropped,
             told,
         }
@@ -156,7 +159,8 @@ impl Counters {
         }
         let answers = self.told.acks - before.told.acks + self.questions - before.questions;
         let asks = matches!(load.cause, Cause::Probe | Cause::RelayedProbe | Cause::ProbeRequest);
-        (asks && answers != 1)
+        let is_answered = answers == 1 || answers == 0 && self.tunneled > before.tunneled;
+        (asks && !is_answered)
             .then(|| format!("{load:?} came, {answers} answers and refusals are counted"))
     }
 }

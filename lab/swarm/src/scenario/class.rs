@@ -112,6 +112,8 @@ classes! {
     Sources = "sources",
     /// A process gets another address while it runs, and learns of the change later.
     Renumber = "renumber",
+    /// A firewall drops the datagrams of one process, in one or both directions, or those of all processes. Streams pass.
+    Firewall = "firewall",
 }
 
 /// Error of parsing a [`Class`].
@@ -147,7 +149,7 @@ impl Class {
             // These limits are reached only in combination with an attack, so they are chosen more often.
             Self::FewMembers | Self::SmallBuffers => Ratio::percent(40),
             Self::FewStreams | Self::FewEvents => Ratio::percent(20),
-            Self::Sources | Self::Renumber => Ratio::percent(30),
+            Self::Sources | Self::Renumber | Self::Firewall => Ratio::percent(30),
             _ if self.index() >= Self::Reflect.index() => Ratio::percent(15),
             _ => Ratio::percent(30),
         }

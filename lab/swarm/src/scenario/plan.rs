@@ -7,7 +7,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use rumormill::Delivery;
-use rumormill_sim::{Bandwidth, Chance, Link, Part};
+use rumormill_sim::{Bandwidth, Chance, Firewall, Link, Part};
 
 use super::Scenario;
 use super::active_faults::Transition;
@@ -68,6 +68,8 @@ pub(super) enum Action {
     /// Closes or opens these links.
     Links(Vec<(usize, usize)>, Link, Transition),
     Bandwidth(usize, Bandwidth, Transition),
+    /// Sets the firewalls of these processes.
+    Firewall(Vec<usize>, Firewall),
     /// Forged messages, drawn from a seed of their own.
     Attack(u64),
 }
@@ -176,6 +178,7 @@ impl Planner<'_> {
             Class::Move => self.some(class, 3, &mut rng, Self::move_away),
             Class::Leave => self.some(class, 3, &mut rng, Self::leave),
             Class::Renumber => self.some(class, 4, &mut rng, Self::renumber),
+            Class::Firewall => self.block_udp(class, &mut rng),
             Class::Sources => self.translate(class, &mut rng),
             Class::Replay => self.some(class, 40, &mut rng, Self::attack),
             Class::Reflect
@@ -326,6 +329,20 @@ impl Planner<'_> {
             }
         }
         self.closed(class, links, at, at + rng.between(SECOND, 30 * SECOND));
+    }
+
+    /// Drops the datagrams of one process, or one direction of them, or all datagrams. Half of the firewalls are there from the start.
+    fn block_udp(&mut self, class: Class, rng: &mut Chance) {
+        let at = if rng.below(2) == 0 { Duration::ZERO } else { self.random_time(rng) };
+        let victim = vec![self.random_process(rng)];
+        let (victims, firewall) = match rng.below(3) {
+            0 => (victim, Firewall::Both),
+            1 => (victim, *rng.pick(&[Firewall::Inbound, Firewall::Outbound])),
+            _ => ((0..self.scenario.nodes).collect(), Firewall::Both),
+        };
+        let end = at + rng.between(2 * SECOND, 60 * SECOND);
+        self.push(at, class, Action::Firewall(victims.clone(), firewall));
+        self.push(end, class, Action::Firewall(victims, Firewall::Open));
     }
 
     fn swizzle(&mut self, class: Class, rng: &mut Chance) {

@@ -261,6 +261,11 @@ impl<'a> ScenarioRun<'a> {
                 let bandwidth = self.active_faults.bandwidth(victim, bandwidth, turn);
                 self.world.set_bandwidth(ProcessId::new(victim), bandwidth);
             }
+            Action::Firewall(victims, firewall) => {
+                for victim in victims {
+                    self.world.set_firewall(ProcessId::new(victim), firewall);
+                }
+            }
             Action::Attack(seed) => {
                 let label = self.scenario.guard.label.as_bytes();
                 let volley = Volley::new(&mut self.world, self.scenario.nodes, label, seed);
@@ -474,6 +479,7 @@ impl<'a> ScenarioRun<'a> {
             (Class::Delay, stats.lagged),
             (Class::Bandwidth, stats.queued),
             (Class::Sources, stats.translated),
+            (Class::Firewall, stats.filtered),
             (Class::Split, stats.splits),
             (Class::Reset, stats.resets),
             (Class::BlackHole, stats.black_holes),

@@ -3,8 +3,10 @@
 //! | file | contents |
 //! |---|---|
 //! | `accounts` | the counts of losses after absences, merges and restarts |
+//! | `tunnels` | clusters behind firewalls that drop UDP, and the members that must get no tunnel |
 
 mod accounts;
+mod tunnels;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,6 +33,9 @@ struct Journal {
     missed: BTreeMap<NodeName, u64>,
     /// The time at which this member first listed each name.
     met_at: BTreeMap<NodeName, Instant>,
+    /// Number of times that a member was declared dead.
+    deaths: usize,
+    has_left: bool,
 }
 
 impl App for Journal {
@@ -44,6 +49,8 @@ impl App for Journal {
                 *self.missed.entry(origin).or_default() += count;
             }
             EventKind::Joined { name, .. } => _ = self.met_at.entry(name).or_insert(ctl.now()),
+            EventKind::Failed { .. } => self.deaths += 1,
+            EventKind::LeaveDone => self.has_left = true,
             _ => {}
         }
     }

@@ -264,6 +264,10 @@ fn a_path_with_the_smallest_mtu_needs_no_repair() {
 #[test]
 fn a_member_without_datagrams_is_told_what_it_misses() {
     let mut cast = small(false);
+    // This limit leaves no stream for a tunnel, so the member is like one of release 0.2.0.
+    let params = cast.node(TROUBLED).params().clone().configure(|it| it.streams_per_peer_max = 1);
+    cast.world
+        .call(id(TROUBLED), |ctl, _| ctl.call(|node, now| node.set_params(now, params.unwrap())));
     cast.world.set_loss(id(TROUBLED), Ratio::ONE);
     write(&mut cast, SECOND);
     cast.run(45 * SECOND);

@@ -1,6 +1,6 @@
 //! Paused processes, cuts in one direction, and short partitions.
 
-use rumormill::{Channel, Delivery, EventKind};
+use rumormill::{Channel, Delivery, EventKind, Reach};
 use rumormill_tokio::simulation::simulate;
 use tokio::time::{sleep, timeout};
 
@@ -105,7 +105,7 @@ fn a_request_ends_soon_after_a_partition_of_any_length() {
 }
 
 #[test]
-fn blocked_udp_stops_broadcasts_but_not_streams() {
+fn broadcasts_take_a_tunnel_while_udp_is_blocked() {
     simulate(0..1, async |sim| {
         let [ada, bob] = start_joined(&sim, ["ada", "bob"]).await;
         let mut events = bob.events();
@@ -115,8 +115,11 @@ fn blocked_udp_stops_broadcasts_but_not_streams() {
         sim.block_udp("bob");
         ada.broadcast(Channel(1), b"news").await?;
         ada.send(&bob.name(), Channel(1), b"job").await?.await?;
-        assert!(timeout(3 * SECOND, receive_broadcast()).await.is_err());
+        timeout(5 * SECOND, receive_broadcast()).await?;
+        let reach = || ada.call(|node, _| node.member(b"bob").unwrap().reach);
+        assert_eq!(reach(), Reach::Tunneled);
         sim.heal();
-        Ok(timeout(MINUTE, receive_broadcast()).await?)
+        sim.wait_until(5 * SECOND, || reach() == Reach::Both).await;
+        Ok(())
     });
 }

@@ -5,7 +5,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use rumormill::{Incarnation, Member, MemberState, Node};
-use rumormill_sim::ProcessId;
+use rumormill_sim::{Firewall, ProcessId};
 
 use super::ScenarioRun;
 use crate::check::{Breach, Rule};
@@ -48,6 +48,7 @@ impl ScenarioRun<'_> {
             self.resume(id);
             self.world.set_lag(id, Duration::ZERO);
             self.world.set_bandwidth(id, None);
+            self.world.set_firewall(id, Firewall::Open);
             if self.has_left(id) {
                 self.crash(id);
             }
