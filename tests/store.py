@@ -4,7 +4,7 @@ and each node knows who offers what.
 
 leave     20 000 writes to one node, which leaves at once
 restart   all five restart one after the other while clients write to them
-deaf      a firewall drops all datagrams to one of them, which the node and `doctor` must tell within ten seconds
+deaf      a firewall drops all datagrams to one of them, so the others must use tunnels, which `doctor` must note within ten seconds
 services  each offers a service; one is killed, one leaves, and half of them hear nothing of the others
 cut       half of them hear nothing of the others while clients write on both sides
 
@@ -221,12 +221,11 @@ def restart(nodes, _):
 def deaf(nodes, _):
     rules = ["table inet deaf { chain out { type filter hook output priority 0;", f"ip daddr {nodes[0].host} meta l4proto udp drop; }}; }}"]
     subprocess.run(["nft", " ".join(rules)], check=True)
-    began, connection, command = time.monotonic(), Connection(nodes[0]), [nodes[0].program, "doctor", "--http", nodes[0].http_address]
-    said = {"/readyz": "", "doctor": ""}
-    while "only UDP or only TCP" not in said["/readyz"] or "UDP does not" not in said["doctor"]:
+    began, command = time.monotonic(), [nodes[1].program, "doctor", "--http", nodes[1].http_address]
+    said = ""
+    while "so datagrams take a tunnel" not in said:
         assert time.monotonic() < began + NAMED_WITHIN_S, f"after {NAMED_WITHIN_S} s nobody names what is blocked: {said}"
-        said["/readyz"] = (connection.ask(["/readyz"]) or [""])[0] or ""
-        said["doctor"] = subprocess.run(command, capture_output=True, text=True).stdout
+        said = subprocess.run(command, capture_output=True, text=True).stdout
     took = time.monotonic() - began
     traffic = Traffic(nodes, "d")
     time.sleep(2)

@@ -46,8 +46,8 @@ pub struct MemberView {
     pub incarnation: u32,
     /// Protocol versions: lowest, highest and current, then the same for the application's protocol.
     pub versions: [u8; 6],
-    /// Transports that reach the member from this node: `datagrams and streams`, `datagrams only` or `streams
-    /// only`.
+    /// Transports that reach the member from this node: `datagrams and streams`, `datagrams only`, `streams only` or
+    /// `streams only (tunnel)`.
     pub reach: String,
     /// Round-trip time of this node's probes to the member, in microseconds, if known.
     #[serde(default)]

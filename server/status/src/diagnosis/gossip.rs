@@ -290,6 +290,21 @@ fn one_way_findings(evidence: &Evidence, silent: &[&str]) -> Vec<Problem> {
     ways.into_iter().filter_map(judge).collect()
 }
 
+/// Notes the members whose datagrams take a tunnel. That is no fault, because everything still arrives.
+pub(super) fn tunnel_note(evidence: &Evidence) -> Option<Problem> {
+    let tunneled = Reach::Tunneled.to_string();
+    let is_tunneled = |it: &&MemberView| it.state == "alive" && it.reach == tunneled;
+    let members: Vec<&MemberView> = evidence.view.members.iter().filter(is_tunneled).collect();
+    let addr = &members.first()?.addr;
+    let names: Vec<&str> = members.iter().map(|it| &*it.name).collect();
+    Some(Problem::new(
+        format!("only TCP reaches {}, so datagrams take a tunnel", enumerate(&names)),
+        format!(
+            "everything arrives, but is slower when packets get lost; to avoid that, open UDP to {addr} in the firewalls between"
+        ),
+    ))
+}
+
 fn last_reach_change<'a>(evidence: &'a Evidence, member: &str) -> Option<&'a Change> {
     evidence.changes.iter().rev().find(|it| it.what == ChangeKind::Reach && it.member == member)
 }

@@ -80,6 +80,7 @@ pub fn diagnose(evidence: &Evidence) -> Vec<Problem> {
     let notes = notes.chain(cell::redis_notes(evidence)).chain(cell::tags_note(&evidence.view));
     let notes = notes.chain(gossip::route_notes(evidence)).chain(gossip::unmet_note(evidence));
     let notes = notes.chain(isolation_note(evidence)).chain(gossip::address_note(evidence));
+    let notes = notes.chain(gossip::tunnel_note(evidence));
     // A cell of one server is healthy if its seed is its own public address.
     let notes =
         notes.chain(evidence.is_server.then(|| gossip::still_alone_finding(evidence)).flatten());

@@ -66,6 +66,14 @@ fn a_node_that_is_well_has_no_findings() {
 }
 
 #[test]
+fn blocked_udp_is_a_note_with_a_tunnel_and_a_fault_without() {
+    let found = diagnose(&evidence(&[("b", Reach::Tunneled), ("c", Reach::StreamsOnly)]));
+    let found: Vec<_> = found.iter().map(|it| (&*it.what, it.is_note)).collect();
+    let fault = ("TCP reaches c, UDP does not, or the answers get lost", false);
+    assert_eq!(found, [fault, ("only TCP reaches b, so datagrams take a tunnel", true)]);
+}
+
+#[test]
 fn each_trouble_is_named_with_its_way_out() {
     let say = |evidence: &Evidence| {
         let found = diagnose(evidence);

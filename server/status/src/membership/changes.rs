@@ -202,6 +202,7 @@ const fn reach_hint(reach: Reach) -> &'static str {
     match reach {
         Reach::Both => "",
         Reach::DatagramsOnly => ": a firewall may block TCP",
+        Reach::Tunneled => ": a firewall may block UDP, so datagrams take TCP",
         Reach::StreamsOnly => {
             ": a firewall may block UDP, or replies are misrouted because --advertise is wrong here"
         }
