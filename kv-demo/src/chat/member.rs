@@ -243,7 +243,8 @@ impl ChatMember {
         }
         if let Some(wait) = self.seat.machine.member.take_founding_wait() {
             print_notice(format!(
-                "{}. If that seed or member is gone for good, start this chat again, without such a seed in --join",
+                "{}. If that seed or member is gone for good, start this chat again, without such a seed in --join. \
+                 If the seed runs, give --join its exact IP address and port",
                 escape(&wait.to_string())
             ));
         }

@@ -254,6 +254,22 @@ fn a_stale_seed_and_a_dead_member_block_a_first_start_until_both_are_forgotten()
     }
 }
 
+/// All members have been given a name that has an IPv6 address too.
+#[test]
+fn a_seed_of_another_address_family_blocks_no_first_start() {
+    for seed in seeds(2) {
+        let mut cluster = Cluster::empty(seed, 3);
+        cluster.start(0..3, 0..1);
+        for member in 0..3 {
+            cluster.call(member, |node, now| node.join(now, &["[fd00::1]:7946".parse().unwrap()]));
+        }
+        cluster.join_group(0..3);
+        cluster.say(0, "hello").unwrap();
+        cluster.wait(10 * SECOND);
+        assert_eq!(cluster.logs(0..3), ["hello"; 3]);
+    }
+}
+
 #[test]
 fn a_stale_seed_keeps_no_member_from_an_existing_order() {
     for seed in seeds(6) {

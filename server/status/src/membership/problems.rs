@@ -130,7 +130,7 @@ fn judge_election(view: &MembersView) -> Option<Problem> {
         what: format!("the election by {algorithm} has no leader"),
         fix: format!(
             "if this lasts, start a majority of --expect nodes with --election {algorithm}; gossip knows {participants} \
-             so far"
+             so far. Dead voters count towards the majority, so run `kv-demo forget NAME` at every voter for each one that is gone for good"
         ),
     })
 }
