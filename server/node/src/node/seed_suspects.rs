@@ -12,13 +12,15 @@ use rumormill::{Instant, Node, NodeName};
 
 /// Interval at which a seed that has suspects is asked again.
 const ASK_INTERVAL: Duration = Duration::from_secs(1);
+/// Time for which an answer counts. A seed that has fallen silent cannot end the wait, and so holds no node back in this way.
+const ANSWER_COUNTS_FOR: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct SeedSuspects {
-    /// The suspects in the last answer of each seed that has any.
-    by_seed: BTreeMap<SocketAddr, Vec<NodeName>>,
-    /// Time at which those seeds are asked again, or `None` while they are being asked.
-    ask_at: Option<Instant>,
+    /// The time and the suspects of the last answer of each seed that has any.
+    by_seed: BTreeMap<SocketAddr, (Instant, Vec<NodeName>)>,
+    /// Time at which those seeds are asked again.
+    ask_at: Instant,
 }
 
 impl SeedSuspects {
@@ -27,27 +29,44 @@ impl SeedSuspects {
     }
 
     pub(super) fn names(&self) -> Vec<NodeName> {
-        self.by_seed.values().flatten().cloned().collect::<BTreeSet<_>>().into_iter().collect()
-    }
-
-    /// Drops the suspects of a seed's previous answer. A seed that has failed holds no node back in this way.
-    pub(super) fn on_attempt_finished(&mut self, seed: SocketAddr) {
-        self.by_seed.remove(&seed);
+        let names = self.by_seed.values().flat_map(|(_, names)| names);
+        names.cloned().collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// Records the suspects in the answer that a seed has just given.
     pub(super) fn on_answer(&mut self, now: Instant, seed: SocketAddr, node: &Node) {
         let suspects = node.unknown_suspects().iter().filter(|it| may_be_node(&it.meta));
         let names: Vec<_> = suspects.map(|it| it.name.clone()).collect();
-        if !names.is_empty() {
-            self.by_seed.insert(seed, names);
-            self.ask_at.get_or_insert(now + ASK_INTERVAL);
+        if names.is_empty() {
+            self.by_seed.remove(&seed);
+        } else {
+            self.by_seed.insert(seed, (now, names));
         }
     }
 
-    /// Returns the seeds that the caller must join again now.
+    /// Returns the seeds that the caller must join again now, and drops the answers that are too old.
     pub(super) fn take_due_seeds(&mut self, now: Instant) -> Vec<SocketAddr> {
-        let is_due = self.ask_at.take_if(|at| *at <= now).is_some();
-        self.by_seed.keys().copied().filter(|_| is_due).collect()
+        self.by_seed.retain(|_, (answered_at, _)| now < *answered_at + ANSWER_COUNTS_FOR);
+        if now < self.ask_at {
+            return Vec::new();
+        }
+        self.ask_at = now + ASK_INTERVAL;
+        self.by_seed.keys().copied().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_seed_that_has_fallen_silent_is_asked_until_its_answer_is_too_old() {
+        let mut suspects = SeedSuspects::default();
+        let answer = (Instant::ZERO, vec![NodeName::new("a").unwrap()]);
+        suspects.by_seed.insert("10.0.0.2:1".parse().unwrap(), answer);
+        let count_due =
+            |ms| suspects.take_due_seeds(Instant::ZERO + Duration::from_millis(ms)).len();
+        assert_eq!([0, 500, 1_000, 4_000, 5_000].map(count_due), [1, 0, 1, 1, 0]);
+        assert!(suspects.is_empty());
     }
 }
