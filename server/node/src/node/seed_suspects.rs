@@ -12,13 +12,14 @@ use rumormill::{Instant, Node, NodeName};
 
 /// Interval at which a seed that has suspects is asked again.
 const ASK_INTERVAL: Duration = Duration::from_secs(1);
-/// Time for which an answer counts. A seed that has fallen silent cannot end the wait, and so holds no node back in this way.
-const ANSWER_COUNTS_FOR: Duration = Duration::from_secs(5);
+/// Number of unanswered requests after which a seed's suspects are dropped, because a silent seed cannot end the wait. A time
+/// would not do, since it also passes while this node is paused.
+const REQUESTS_MAX: u8 = 10;
 
 #[derive(Debug, Default)]
 pub(super) struct SeedSuspects {
-    /// The time and the suspects of the last answer of each seed that has any.
-    by_seed: BTreeMap<SocketAddr, (Instant, Vec<NodeName>)>,
+    /// For each seed that has suspects, the number of requests since its last answer, and the suspects in that answer.
+    by_seed: BTreeMap<SocketAddr, (u8, Vec<NodeName>)>,
     /// Time at which those seeds are asked again.
     ask_at: Instant,
 }
@@ -34,23 +35,26 @@ impl SeedSuspects {
     }
 
     /// Records the suspects in the answer that a seed has just given.
-    pub(super) fn on_answer(&mut self, now: Instant, seed: SocketAddr, node: &Node) {
+    pub(super) fn on_answer(&mut self, seed: SocketAddr, node: &Node) {
         let suspects = node.unknown_suspects().iter().filter(|it| may_be_node(&it.meta));
         let names: Vec<_> = suspects.map(|it| it.name.clone()).collect();
         if names.is_empty() {
             self.by_seed.remove(&seed);
         } else {
-            self.by_seed.insert(seed, (now, names));
+            self.by_seed.insert(seed, (0, names));
         }
     }
 
-    /// Returns the seeds that the caller must join again now, and drops the answers that are too old.
+    /// Returns the seeds that the caller must join again now, and drops those that have fallen silent.
     pub(super) fn take_due_seeds(&mut self, now: Instant) -> Vec<SocketAddr> {
-        self.by_seed.retain(|_, (answered_at, _)| now < *answered_at + ANSWER_COUNTS_FOR);
         if now < self.ask_at {
             return Vec::new();
         }
         self.ask_at = now + ASK_INTERVAL;
+        self.by_seed.retain(|_, (requests, _)| {
+            *requests += 1;
+            *requests <= REQUESTS_MAX
+        });
         self.by_seed.keys().copied().collect()
     }
 }
@@ -60,13 +64,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_that_has_fallen_silent_is_asked_until_its_answer_is_too_old() {
+    fn a_seed_that_has_fallen_silent_is_asked_ten_times_however_long_that_takes() {
         let mut suspects = SeedSuspects::default();
-        let answer = (Instant::ZERO, vec![NodeName::new("a").unwrap()]);
+        let answer = (0, vec![NodeName::new("a").unwrap()]);
         suspects.by_seed.insert("10.0.0.2:1".parse().unwrap(), answer);
-        let count_due =
-            |ms| suspects.take_due_seeds(Instant::ZERO + Duration::from_millis(ms)).len();
-        assert_eq!([0, 500, 1_000, 4_000, 5_000].map(count_due), [1, 0, 1, 1, 0]);
+        let times = (0..20).map(|minute| Instant::ZERO + Duration::from_mins(minute));
+        assert_eq!(times.flat_map(|now| suspects.take_due_seeds(now)).count(), 10);
         assert!(suspects.is_empty());
     }
 }
