@@ -15,7 +15,7 @@ use rumormill::Instant;
 use super::Consensus;
 use crate::machine::Peer;
 
-/// What a member of an order knows about a loss of its majority.
+/// The certainty with which a member knows that its order has lost the majority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MajorityLoss {
     /// Since this time, too many of the voters that this member knows have restarted.
