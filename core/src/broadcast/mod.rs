@@ -187,12 +187,12 @@ impl Broadcast {
     }
 
     /// Extends the overlay's timeouts after a pause of the local process, and tells the relay route when the pause ended.
-    pub(crate) fn postpone(&mut self, now: Instant, lost: Duration) {
+    pub(crate) fn postpone(&mut self, cx: &Context, lost: Duration) {
         self.overlay.broadcasts.postpone(lost);
         self.overlay.missing.postpone(lost);
         self.overlay.vicinity.postpone(lost);
         if let Some(route) = &mut self.relay {
-            route.on_resumed(now);
+            route.on_resumed(cx, lost);
         }
     }
 

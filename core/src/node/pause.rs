@@ -23,7 +23,7 @@ impl Node {
         }
         self.membership.postpone(&self.cx, lost);
         self.streams.postpone(lost);
-        self.broadcast.postpone(self.cx.now, lost);
+        self.broadcast.postpone(&self.cx, lost);
         self.direct.postpone(lost);
         self.tunnels.postpone(lost);
         if let Some(leave) = &mut self.leave {

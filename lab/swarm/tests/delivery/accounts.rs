@@ -162,13 +162,15 @@ fn broadcasts_from_before_a_start_are_no_loss() {
     }
 }
 
+/// `RUMORMILL_FIRST_SEED` chooses other histories.
 #[test]
 fn random_histories_have_no_silent_loss_and_no_false_report() {
-    (0..if crate::is_whole() { 30 } else { 4 }).for_each(check_history);
+    let first = std::env::var("RUMORMILL_FIRST_SEED").map_or(0, |seed| seed.parse().unwrap());
+    (first..first + if crate::is_whole() { 100 } else { 4 }).for_each(check_history);
 }
 
+/// A member resumes after a long pause, and finds broadcasts in its socket that are older than member 12.
 #[test]
-#[ignore = "a known fault: member 12 reports three broadcasts that are older than its start"]
 fn a_new_member_reports_no_broadcast_from_before_its_start() {
     check_history(35);
 }
