@@ -100,8 +100,8 @@ impl Seeds {
         self.seeds.clear();
     }
 
-    pub(crate) fn len(&self) -> usize {
-        self.seeds.len()
+    pub(crate) fn addrs(&self) -> impl ExactSizeIterator<Item = SocketAddr> {
+        self.seeds.iter().map(|seed| seed.addr)
     }
 }
 
@@ -190,7 +190,7 @@ mod tests {
             assert!(*pause <= whole && *pause > whole * 3 / 4, "{pause:?} of {whole:?}");
         }
         seeds.remove(addr(1));
-        assert_eq!((seeds.deadline(), seeds.len()), (None, 0));
+        assert_eq!((seeds.deadline(), seeds.addrs().len()), (None, 0));
     }
 
     #[test]

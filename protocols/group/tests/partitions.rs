@@ -271,6 +271,19 @@ fn a_seed_of_another_address_family_blocks_no_first_start() {
 }
 
 #[test]
+fn a_member_whose_only_seed_has_another_address_family_founds_no_order() {
+    for seed in seeds(2) {
+        let mut cluster = Cluster::empty(seed, 1);
+        cluster.start(0..1, 0..0);
+        cluster.call(0, |node, now| node.join(now, &["[fd00::1]:7946".parse().unwrap()]));
+        cluster.join_group(0..1);
+        cluster.say(0, "hello").unwrap();
+        cluster.wait(MINUTE);
+        assert_eq!(cluster.logs(0..1), [""]);
+    }
+}
+
+#[test]
 fn a_stale_seed_keeps_no_member_from_an_existing_order() {
     for seed in seeds(6) {
         let mut cluster = Cluster::with_order(seed, 3);

@@ -129,9 +129,9 @@ impl Membership {
         others.map(|(_, record)| record.addr.socket_addr()).chain(self.healer.addrs())
     }
 
-    /// Number of seeds that have not answered yet.
-    pub(crate) fn seeds_waiting(&self) -> usize {
-        self.seeds.len()
+    /// Iterates over the seeds that have not answered yet.
+    pub(crate) fn waiting_seeds(&self) -> impl ExactSizeIterator<Item = SocketAddr> {
+        self.seeds.addrs()
     }
 
     /// Returns the time for the next attempt to heal a partition, if this node should not wait for the usual interval.
