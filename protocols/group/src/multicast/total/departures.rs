@@ -14,7 +14,7 @@ use core::time::Duration;
 
 use rumormill::Instant;
 
-use super::message::{MemberReport, Stage};
+use super::message::{Certainty, MemberReport, Stage};
 use crate::machine::Peer;
 
 /// Interval at which reports are requested.
@@ -73,9 +73,11 @@ impl Departures {
         self.reports.values().any(|(report, _)| report.is_founded)
     }
 
-    /// Returns whether live members have reported an order, and all of those suspect that it has lost its majority.
+    /// Returns whether a live member has reported that its order has certainly lost the majority, and none contradicts that.
     pub(super) fn has_report_of_lost_majority(&self) -> bool {
-        self.has_founded_member() && self.reports.values().all(|(it, _)| !it.has_working_order())
+        let mut reports = self.reports.values().map(|(report, _)| report);
+        reports.clone().any(|it| it.loss == Some(Certainty::Confirmed))
+            && !reports.any(MemberReport::has_working_order)
     }
 
     /// Returns whether a member has reported since this time that it has no order that can go on.

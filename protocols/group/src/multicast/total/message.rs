@@ -55,12 +55,21 @@ pub(super) struct MemberReport {
     /// Index of the sender's last view, if the sender has delivered that view, and knows that the recipient is leaving
     /// and has no seat in it. Otherwise 0.
     pub(super) released_in: u64,
-    /// Whether too many of the voters that the sender knows have restarted. Such a sender releases nobody.
-    pub(super) suspects_loss: bool,
+    /// This is set if too many of the voters that the sender knows have restarted. Such a sender releases nobody.
+    pub(super) loss: Option<Certainty>,
 }
 
-/// The value of `released_in` that stands for `suspects_loss` on the wire. Release 0.2.0 takes it for a view that does not exist.
-const SUSPECTS_LOSS: u64 = NUMBER_MAX;
+/// The certainty with which a member knows that its order has lost the majority.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Certainty {
+    Suspected,
+    /// No live member has an order that can go on.
+    Confirmed,
+}
+
+/// The values of `released_in` that stand for `loss` on the wire. Release 0.2.0 takes them for views that do not exist.
+const LOSS_SUSPECTED: u64 = NUMBER_MAX;
+const LOSS_CONFIRMED: u64 = NUMBER_MAX - 1;
 
 /// New entries from the leader, also a heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -289,7 +298,7 @@ impl AppendResponse {
 
 impl MemberReport {
     pub(super) const fn has_working_order(&self) -> bool {
-        self.is_founded && !self.suspects_loss
+        self.is_founded && self.loss.is_none()
     }
 
     fn put(&self, out: &mut PeerWriter) {
@@ -297,7 +306,11 @@ impl MemberReport {
         out.bool(self.wants_answer);
         out.bool(self.is_founded);
         out.bool(self.leads);
-        out.u64(if self.suspects_loss { SUSPECTS_LOSS } else { self.released_in });
+        out.u64(match self.loss {
+            None => self.released_in,
+            Some(Certainty::Suspected) => LOSS_SUSPECTED,
+            Some(Certainty::Confirmed) => LOSS_CONFIRMED,
+        });
     }
 
     fn read(reader: &mut PeerReader<'_, '_>) -> Result<Self, Malformed> {
@@ -310,10 +323,12 @@ impl MemberReport {
         let wants_answer = reader.bool("answer")?;
         let is_founded = reader.bool("founded")?;
         let leads = reader.bool("lease")?;
-        let view = reader.number("view")?;
-        let suspects_loss = view == SUSPECTS_LOSS;
-        let released_in = if suspects_loss { 0 } else { view };
-        Ok(Self { stage, wants_answer, is_founded, leads, released_in, suspects_loss })
+        let (released_in, loss) = match reader.number("view")? {
+            LOSS_SUSPECTED => (0, Some(Certainty::Suspected)),
+            LOSS_CONFIRMED => (0, Some(Certainty::Confirmed)),
+            view => (view, None),
+        };
+        Ok(Self { stage, wants_answer, is_founded, leads, released_in, loss })
     }
 }
 
@@ -425,7 +440,7 @@ mod tests {
                 is_founded: true,
                 leads: false,
                 released_in: b,
-                suspects_loss: false,
+                loss: None,
             }),
             OrderMessage::MemberReport(MemberReport {
                 stage: Stage::Staying,
@@ -433,7 +448,7 @@ mod tests {
                 is_founded: true,
                 leads: false,
                 released_in: 0,
-                suspects_loss: true,
+                loss: Some(if b % 2 == 0 { Certainty::Suspected } else { Certainty::Confirmed }),
             }),
             OrderMessage::HandOver { epoch, successor: peer(2) },
         ]

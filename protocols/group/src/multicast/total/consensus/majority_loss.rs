@@ -6,7 +6,7 @@
 //! 1. A sees later boots of B and C, and *suspects* the loss. A cannot be sure, because it may have been away while the seats moved.
 //! 2. A polls all live members with a [`MemberReport`](crate::multicast::total::message::MemberReport), which mentions the suspicion.
 //! 3. Once each of them has answered that it has no order or suspects the loss too, A refuses messages.
-//! 4. B and C know nothing of their former seats. They refuse messages because of A's report, for as long as A runs.
+//! 4. B and C know nothing of their former seats. They refuse messages once A reports that certainty, for as long as A runs.
 
 use alloc::collections::BTreeSet;
 
@@ -14,21 +14,21 @@ use rumormill::Instant;
 
 use super::Consensus;
 use crate::machine::Peer;
+use crate::multicast::total::message::Certainty;
 
-/// The certainty with which a member knows that its order has lost the majority.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum MajorityLoss {
-    /// Since this time, too many of the voters that this member knows have restarted.
-    Suspected(Instant),
-    /// No live member has an order that can go on.
-    Confirmed,
+/// This member's knowledge that its order has lost the majority.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct MajorityLoss {
+    pub(super) certainty: Certainty,
+    /// The time since which too many of the voters that this member knows have restarted.
+    since: Instant,
 }
 
 impl Consensus {
     /// Returns whether the order can never deliver another message.
     pub(crate) fn has_lost_majority(&self, now: Instant) -> bool {
         if self.log.is_founded() {
-            return self.majority_loss == Some(MajorityLoss::Confirmed);
+            return self.majority_loss.is_some_and(|loss| loss.certainty == Certainty::Confirmed);
         }
         let is_led = self.following.lease_until.is_some_and(|until| now < until);
         !is_led && self.departures.has_report_of_lost_majority()
@@ -44,9 +44,9 @@ impl Consensus {
         };
         self.majority_loss = match self.majority_loss {
             _ if !is_suspected => None,
-            None => Some(MajorityLoss::Suspected(now)),
-            Some(MajorityLoss::Suspected(since)) if is_confirmed(since) => {
-                Some(MajorityLoss::Confirmed)
+            None => Some(MajorityLoss { certainty: Certainty::Suspected, since: now }),
+            Some(MajorityLoss { since, .. }) if is_confirmed(since) => {
+                Some(MajorityLoss { certainty: Certainty::Confirmed, since })
             }
             unchanged => unchanged,
         };

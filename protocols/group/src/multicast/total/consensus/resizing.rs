@@ -211,14 +211,14 @@ impl Consensus {
         let releases = self.departures.is_leaving(&to)
             && taken >= view
             && self.log.seats().is_some_and(|seats| !seats.contains(&to));
-        let suspects_loss = self.majority_loss.is_some();
+        let loss = self.majority_loss.map(|loss| loss.certainty);
         let report = MemberReport {
             stage: self.departures.stage,
             wants_answer,
             is_founded: self.log.is_founded(),
             leads: self.may_change_view(now),
-            released_in: if releases && !suspects_loss { view } else { 0 },
-            suspects_loss,
+            released_in: if releases && loss.is_none() { view } else { 0 },
+            loss,
         };
         self.messages.push_back((to, OrderMessage::MemberReport(report).bytes()));
     }
