@@ -89,6 +89,10 @@ impl Healer {
         self.seeds.push(addr);
     }
 
+    pub(super) fn seeds(&self) -> &[SocketAddr] {
+        &self.seeds
+    }
+
     /// Iterates over the addresses of the seeds and of the lost peers.
     pub(super) fn addrs(&self) -> impl Iterator<Item = SocketAddr> {
         self.seeds.iter().copied().chain(self.lost.iter().map(|lost| lost.addr))

@@ -92,7 +92,7 @@ impl Gauges<'_> {
     /// Number of seeds that have not answered yet.
     #[must_use]
     pub fn seeds_waiting(self) -> usize {
-        self.0.membership.waiting_seeds().len()
+        self.0.membership.seeds_waiting()
     }
 
     /// Number of open streams, in both directions.

@@ -273,13 +273,14 @@ fn a_seed_of_another_address_family_blocks_no_first_start() {
 #[test]
 fn a_member_whose_only_seed_has_another_address_family_founds_no_order() {
     for seed in seeds(2) {
-        let mut cluster = Cluster::empty(seed, 1);
+        let mut cluster = Cluster::empty(seed, 2);
         cluster.start(0..1, 0..0);
         cluster.call(0, |node, now| node.join(now, &["[fd00::1]:7946".parse().unwrap()]));
-        cluster.join_group(0..1);
+        cluster.start(1..2, 0..1);
+        cluster.join_group(0..2);
         cluster.say(0, "hello").unwrap();
         cluster.wait(MINUTE);
-        assert_eq!(cluster.logs(0..1), [""]);
+        assert_eq!(cluster.logs(0..2), [""; 2]);
     }
 }
 
@@ -352,6 +353,31 @@ fn a_member_that_has_missed_a_rolling_restart_refuses_no_message() {
             cluster.say(0, "back").unwrap();
             cluster.wait(10 * MILLISECOND);
             count += 1;
+        }
+    }
+}
+
+/// The returning member polls a newcomer, which has not heard from the order's leader.
+#[test]
+fn a_newcomer_refuses_no_message_on_the_suspicion_of_a_returning_member() {
+    for seed in seeds(6) {
+        let mut cluster = Cluster::with_order(seed, 5);
+        cluster.cut_off(0..1);
+        for member in 1..4 {
+            cluster.wait(15 * SECOND);
+            cluster.restart(member..member + 1, 4);
+        }
+        cluster.wait(15 * SECOND);
+        // The newcomer's seed lists the new boots, but none of the voters reaches either of the two.
+        cluster.start(5..6, 4..5);
+        cluster.wait(SECOND);
+        cluster.world.open_links();
+        cluster.world.set_partition(&[id(0), id(5)]);
+        cluster.join_group(5..6);
+        cluster.join(0..1, 5..6);
+        for _ in 0..30 {
+            cluster.wait(100 * MILLISECOND);
+            cluster.say(5, "new").unwrap();
         }
     }
 }

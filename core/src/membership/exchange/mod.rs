@@ -129,9 +129,28 @@ impl Membership {
         others.map(|(_, record)| record.addr.socket_addr()).chain(self.healer.addrs())
     }
 
-    /// Iterates over the seeds that have not answered yet.
-    pub(crate) fn waiting_seeds(&self) -> impl ExactSizeIterator<Item = SocketAddr> {
-        self.seeds.addrs()
+    /// Number of seeds that have not answered yet.
+    pub(crate) fn seeds_waiting(&self) -> usize {
+        self.seeds.addrs().len()
+    }
+
+    /// Iterates over the seeds that have not answered yet, and that may stand for unknown members.
+    pub(crate) fn silent_seeds(&self) -> impl Iterator<Item = SocketAddr> {
+        let is_our_family =
+            |addr: SocketAddr| addr.is_ipv4() == self.me.addr.socket_addr().is_ipv4();
+        // A name such as `localhost` has an address of each family, although the members listen on only one.
+        let has_twin = move |seed: SocketAddr| {
+            !is_our_family(seed)
+                && self
+                    .healer
+                    .seeds()
+                    .iter()
+                    .any(|&it| is_our_family(it) && it.port() == seed.port())
+        };
+        // A seed that has joined us first is not silent, although this node may dial it again only after half a minute.
+        self.seeds
+            .addrs()
+            .filter(move |&seed| self.table.find_addr(seed).is_none() && !has_twin(seed))
     }
 
     /// Returns the time for the next attempt to heal a partition, if this node should not wait for the usual interval.
