@@ -87,8 +87,13 @@ impl Node {
         add(out, "members_tunneled", "gauge", help, count(Reach::Tunneled));
         let help = "Live members that only TCP reaches, without a tunnel. They get no broadcasts.";
         add(out, "members_streams_only", "gauge", help, count(Reach::StreamsOnly));
+        let stats = self.stats();
         let help = "Datagrams that took a tunnel over TCP instead of UDP.";
-        add(out, "tunnel_packets_sent_total", "counter", help, self.stats().tunnel_packets_sent);
+        add(out, "tunnel_packets_sent_total", "counter", help, stats.tunnel_packets_sent);
+        let help = "Datagrams that were lost because the queue of their tunnel was full.";
+        add(out, "tunnel_packets_dropped_total", "counter", help, stats.tunnel_packets_dropped);
+        let help = "Tunnels that were closed to make room for another tunnel.";
+        add(out, "tunnels_evicted_total", "counter", help, stats.tunnels_evicted);
     }
 
     fn add_left_behind(&self, out: &mut String) {

@@ -129,7 +129,7 @@ function caption({ cluster, links, behind }) {
   }
   const words = [member.name, member.addr, `${member.state} for ${duration(member.since_ms)}`];
   if (member.rtt_us !== null) words.push(`round trip ${latency(member.rtt_us)}`);
-  if (member.reach !== "datagrams and streams") words.push(`${member.reach} get through`);
+  if (member.reach !== "datagrams and streams") words.push(`reached by ${member.reach}`);
   if (behind.includes(chosen)) words.push("may lack a write of this node");
   return words.join(" · ");
 }

@@ -35,7 +35,7 @@ impl AddressWarnings {
 }
 
 fn describe(node: &Node, event: &EventKind) -> Option<String> {
-    let name = match event {
+    let (name, other_cause) = match event {
         EventKind::SeedReached { seed }
             if node.members().nth(1).is_none() && !is_local_ip(seed.ip()) =>
         {
@@ -44,16 +44,19 @@ fn describe(node: &Node, event: &EventKind) -> Option<String> {
                 "the seed {seed} has answered, but this member at {own} stays alone: {ALONE_FIX}"
             ));
         }
-        EventKind::Suspected { name, accuser, .. } if accuser == node.local().name => name,
+        EventKind::Suspected { name, accuser, .. } if accuser == node.local().name => (name, ""),
         // An ack goes to the advertised address of the prober, whereas TCP answers on the same connection.
-        EventKind::ReachChanged { name, reach: Reach::StreamsOnly } => name,
+        EventKind::ReachChanged { name, reach: Reach::StreamsOnly } => (
+            name,
+            "; if a firewall blocks UDP instead, `doctor` shows whether a tunnel over TCP has opened",
+        ),
         _ => return None,
     };
     // One answered probe proves that both addresses are right.
     let member = node.member(name.as_bytes()).filter(|member| member.rtt.is_none())?;
     Some(format!(
         "{} has not answered any probe by UDP: if it runs, check that its address {} and this member's address {} reach \
-         each other, and correct them with --advertise",
+         each other, and correct them with --advertise{other_cause}",
         names::text(name),
         member.addr,
         node.local().addr

@@ -138,7 +138,10 @@ fn describe(fact: &EventKind, own: &NodeName) -> Option<(ChangeKind, String, Str
             (ChangeKind::Recovered, text(name), cause)
         }
         EventKind::ReachChanged { name, reach } => {
-            let cause = format!("{reach} get through to it from this node{}", reach_hint(*reach));
+            // The name of that reach is no subject for a sentence, and its hint explains the tunnel.
+            let transports = if *reach == Reach::Tunneled { Reach::StreamsOnly } else { *reach };
+            let cause =
+                format!("{transports} get through to it from this node{}", reach_hint(*reach));
             (ChangeKind::Reach, text(name), cause)
         }
         EventKind::Failed { name, accusers, .. } => {
