@@ -9,7 +9,7 @@ use rumormill::{Channel, Event as NodeEvent, Instant, Node, Params};
 use rumormill_group::MachineDriver;
 use rumormill_group::multicast::total::Way;
 use rumormill_group::multicast::{Event, FoundingWait, Multicast, Order, Refused, Settings};
-use rumormill_sim::{App, Chance, Ctl, Latency, Network, Part, ProcessId, Spawn, World};
+use rumormill_sim::{App, Chance, Ctl, Latency, Link, Network, Part, ProcessId, Spawn, World};
 
 use crate::seeds;
 
@@ -357,24 +357,24 @@ fn a_member_that_has_missed_a_rolling_restart_refuses_no_message() {
     }
 }
 
-/// The returning member polls a newcomer, which has not heard from the order's leader.
+/// Member 4 has missed a rolling restart, and polls the newcomer 5. Neither of the two hears from the leader.
 #[test]
 fn a_newcomer_refuses_no_message_on_the_suspicion_of_a_returning_member() {
     for seed in seeds(6) {
         let mut cluster = Cluster::with_order(seed, 5);
-        cluster.cut_off(0..1);
+        cluster.cut_off(4..5);
         for member in 1..4 {
             cluster.wait(15 * SECOND);
-            cluster.restart(member..member + 1, 4);
+            cluster.restart(member..member + 1, 0);
         }
         cluster.wait(15 * SECOND);
-        // The newcomer's seed lists the new boots, but none of the voters reaches either of the two.
-        cluster.start(5..6, 4..5);
-        cluster.wait(SECOND);
-        cluster.world.open_links();
-        cluster.world.set_partition(&[id(0), id(5)]);
+        cluster.start(5..6, 0..0);
+        cluster.cut_off(5..6);
+        cluster.world.set_link(id(4), id(5), Link::Open);
+        cluster.world.set_link(id(5), id(4), Link::Open);
+        cluster.world.set_link(id(0), id(4), Link::Cut);
+        cluster.join(4..5, 1..6);
         cluster.join_group(5..6);
-        cluster.join(0..1, 5..6);
         for _ in 0..30 {
             cluster.wait(100 * MILLISECOND);
             cluster.say(5, "new").unwrap();
