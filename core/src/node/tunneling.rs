@@ -46,8 +46,8 @@ impl Node {
 
     /// Tells membership whose datagrams have begun or ceased to take a tunnel.
     pub(super) fn report_tunnels(&mut self) {
-        while let Some((addr, is_tunneled)) = self.tunnels.take_verdict() {
-            self.membership.set_tunneled(&mut self.cx, addr, is_tunneled);
+        while let Some((addr, state)) = self.tunnels.take_verdict() {
+            self.membership.set_tunnel(&mut self.cx, addr, state);
         }
     }
 }

@@ -34,6 +34,7 @@ use core::time::Duration;
 use crate::context::Context;
 use crate::identity::SeqNo;
 use crate::log::debug;
+use crate::membership::detection::reach::TunnelState;
 use crate::membership::member::MemberState;
 use crate::membership::table::Table;
 use crate::outbox::Intent;
@@ -60,7 +61,7 @@ pub(crate) struct Tunnels {
     /// Number of members that were found blocked since the last ack of any test.
     streak: u32,
     /// Whether datagrams to an address now take a tunnel, for the addresses of which membership has yet to learn.
-    verdicts: BTreeMap<SocketAddr, bool>,
+    verdicts: BTreeMap<SocketAddr, TunnelState>,
     /// No path and no tunnel has an earlier deadline. Finding the exact time after every input would visit all of them.
     wake_at: Option<Instant>,
 }
@@ -147,7 +148,7 @@ impl Tunnels {
     ) {
         debug!(%to, "no test was acknowledged, so datagrams take a tunnel");
         self.streak = self.streak.saturating_add(1);
-        self.verdicts.insert(to, true);
+        self.verdicts.insert(to, TunnelState::Open);
         self.wake_by(cx.now + IDLE_FOR);
         self.flush(cx, streams, to);
         // A distant member is suspected before its tunnel opens. This ping tells the member so, and the ack brings its refutation.
@@ -177,6 +178,9 @@ impl Tunnels {
     fn give_up(&mut self, now: Instant, addr: SocketAddr, rest: Duration) {
         let Some(mut path) = self.paths.get(&addr).copied() else { return };
         self.forget(addr);
+        if path.stage == Stage::Blocked {
+            self.verdicts.insert(addr, TunnelState::Broken);
+        }
         path.rest_until(now + rest);
         self.paths.insert(addr, path);
         self.wake_by(now + rest);
@@ -186,7 +190,7 @@ impl Tunnels {
         self.queues.take(addr);
         if self.paths.remove(&addr).is_some_and(|path| path.stage == Stage::Blocked) {
             debug!(to = %addr, "datagrams no longer take a tunnel");
-            self.verdicts.insert(addr, false);
+            self.verdicts.insert(addr, TunnelState::Unneeded);
         }
     }
 
@@ -195,7 +199,7 @@ impl Tunnels {
     }
 
     /// Returns an address, and whether its datagrams now take a tunnel. The node passes that on to membership.
-    pub(crate) fn take_verdict(&mut self) -> Option<(SocketAddr, bool)> {
+    pub(crate) fn take_verdict(&mut self) -> Option<(SocketAddr, TunnelState)> {
         self.verdicts.pop_first()
     }
 
@@ -230,7 +234,7 @@ impl Tunnels {
         if path.take_routine_test(cx.now, cx.params.usual_probe_interval()) {
             send_tests(cx, table, to, path.test, 1);
             // Membership forgets the verdict when the member restarts or returns.
-            self.verdicts.insert(to, true);
+            self.verdicts.insert(to, TunnelState::Open);
         }
         cx.stats.tunnel_packets_dropped += u64::from(!is_queued);
         self.flush(cx, streams, to);

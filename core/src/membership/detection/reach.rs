@@ -23,12 +23,22 @@ pub(super) const TRACKED_MAX: usize = 1_024;
 /// Failures in a row after which streams to a member count as lost.
 const STREAM_FAILURES_MIN: u8 = 2;
 
+/// The state of the tunnel for this node's datagrams to a member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum TunnelState {
+    /// UDP works, as far as this node knows.
+    #[default]
+    Unneeded,
+    Open,
+    /// A new dial has failed. The member has probably died, so its reach stays as it was until a probe is answered.
+    Broken,
+}
+
 /// Recent transport failures of a member.
 #[derive(Clone, Copy, Debug, Default)]
 struct TransportFailures {
     datagrams_lost: bool,
-    /// Whether this node's datagrams for the member take a tunnel.
-    is_tunneled: bool,
+    tunnel: TunnelState,
     stream_failures: u8,
     /// Whether the member has acknowledged a probe by datagram since the first of those stream failures. A process that
     /// was killed refuses streams too, and only such an ack shows that its datagrams still get through.
@@ -36,20 +46,20 @@ struct TransportFailures {
 }
 
 impl TransportFailures {
-    const fn reach(self) -> Reach {
+    fn reach(self) -> Reach {
         if self.datagrams_lost {
             Reach::StreamsOnly
         } else if self.stream_failures >= STREAM_FAILURES_MIN && self.has_acked_since {
             Reach::DatagramsOnly
-        } else if self.is_tunneled {
+        } else if self.tunnel != TunnelState::Unneeded {
             Reach::Tunneled
         } else {
             Reach::Both
         }
     }
 
-    const fn is_none(self) -> bool {
-        !self.datagrams_lost && !self.is_tunneled && self.stream_failures == 0
+    fn is_none(self) -> bool {
+        !self.datagrams_lost && self.tunnel == TunnelState::Unneeded && self.stream_failures == 0
     }
 }
 
@@ -98,6 +108,9 @@ impl Reachability {
     pub(super) fn on_datagram_ack(&mut self, cx: &mut Context, table: &Table, member: MemberId) {
         self.change_and_report(cx, table, member, |failures| {
             failures.datagrams_lost = false;
+            if failures.tunnel == TunnelState::Broken {
+                failures.tunnel = TunnelState::Unneeded;
+            }
             failures.has_acked_since = failures.stream_failures > 0;
         });
     }
@@ -156,12 +169,13 @@ impl Reachability {
 
 impl Membership {
     /// Records whether this node's datagrams for the member at an address take a tunnel.
-    pub(crate) fn set_tunneled(&mut self, cx: &mut Context, peer: SocketAddr, is_tunneled: bool) {
+    pub(crate) fn set_tunnel(&mut self, cx: &mut Context, peer: SocketAddr, tunnel: TunnelState) {
         let Some(member) = self.find_live_member_at(peer) else { return };
         self.reachability.change_and_report(cx, &self.table, member, |failures| {
             // A new tunnel is taken to work. If the next probe needs its fallback stream nevertheless, the fault shows again.
-            failures.datagrams_lost &= failures.is_tunneled || !is_tunneled;
-            failures.is_tunneled = is_tunneled;
+            let is_new = tunnel == TunnelState::Open && failures.tunnel != TunnelState::Open;
+            failures.datagrams_lost &= !is_new;
+            failures.tunnel = tunnel;
         });
     }
 
@@ -170,7 +184,7 @@ impl Membership {
     pub(crate) fn on_tunnel_frame(&mut self, cx: &mut Context, peer: SocketAddr) {
         let Some(member) = self.find_live_member_at(peer) else { return };
         self.reachability.change_and_report(cx, &self.table, member, |failures| {
-            failures.datagrams_lost &= !failures.is_tunneled;
+            failures.datagrams_lost &= failures.tunnel != TunnelState::Open;
         });
     }
 

@@ -93,6 +93,19 @@ fn a_crash_and_a_leave_are_told_apart_without_udp() {
     }
 }
 
+#[test]
+fn a_member_that_has_crashed_behind_a_tunnel_is_not_said_to_be_reached_by_udp() {
+    let mut cluster = Cluster::settled(1, 2);
+    cluster.block_all(Firewall::Both);
+    cluster.write_in_turn(50);
+    let name = cluster.world.name(id(1)).clone();
+    cluster.world.crash(id(1));
+    while cluster.journal(0).deaths == 0 {
+        assert_eq!(cluster.node(0).member(name.as_bytes()).unwrap().reach, Reach::Tunneled);
+        cluster.write(0, 1);
+    }
+}
+
 /// A firewall restarts, and silently drops the packets of all open connections.
 #[test]
 fn a_stalled_tunnel_is_replaced() {
