@@ -59,8 +59,8 @@ impl OffloadMonitor {
         if state.suspected_since.is_some_and(|since| !state.has_worked || now >= since + PATIENCE) {
             tracing::warn!(
                 %to,
-                "batches of datagrams for this member are lost, so they are now sent singly; if the network is not \
-                 congested, UDP offload may be broken, and RUMORMILL_UDP_OFFLOAD=off turns it off"
+                "batches of datagrams for this member are lost, so they are now sent singly; unless the network is \
+                 congested or has a firewall, UDP offload may be broken, and RUMORMILL_UDP_OFFLOAD=off turns it off"
             );
             *state = Destination { paused_until: now + PAUSE, ..Destination::default() };
         } else if state.datagrams_in_runs > 4 * state.retransmissions + ARRIVALS_MIN {

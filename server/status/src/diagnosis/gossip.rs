@@ -297,10 +297,16 @@ pub(super) fn tunnel_note(evidence: &Evidence) -> Option<Problem> {
     let members: Vec<&MemberView> = evidence.view.members.iter().filter(is_tunneled).collect();
     let addr = &members.first()?.addr;
     let names: Vec<&str> = members.iter().map(|it| &*it.name).collect();
+    // Several members that UDP does not reach more likely share a firewall near this node than each have their own.
+    let place = match members.len() {
+        1 => format!("to {addr} in the firewalls between"),
+        _ => "for the gossip ports in the firewalls between, beginning with that of this host"
+            .to_owned(),
+    };
     Some(Problem::new(
         format!("only TCP reaches {}, so datagrams take a tunnel", enumerate(&names)),
         format!(
-            "everything arrives, but is slower when packets get lost; to avoid that, open UDP to {addr} in the firewalls between"
+            "everything arrives, but is slower when packets get lost; to avoid that, open UDP {place}"
         ),
     ))
 }
