@@ -127,6 +127,25 @@ fn a_new_member_that_is_away_during_a_deploy_counts_from_its_join() {
     }
 }
 
+/// The writer keeps its broadcasts for the members that it lists, which fetch them when they are too old to be passed on.
+#[test]
+fn a_member_that_has_joined_while_a_writer_was_away_counts_its_losses() {
+    for seed in seeds(3) {
+        let mut cluster = Cluster::settled(seed, 4);
+        cluster.cut_off(&[1]);
+        let member = cluster.grow(1, 0);
+        cluster.wait(6 * SECOND);
+        cluster.write(1, 3);
+        cluster.grow(1, 0);
+        cluster.wait(45 * SECOND);
+        cluster.world.open_links();
+        cluster.join(1, 0);
+        cluster.heal();
+        assert_eq!(cluster.losses(&[0], 0), Losses::default(), "seed {seed}");
+        assert_counted(seed, cluster.losses(&[member], 0));
+    }
+}
+
 /// The quiet cluster has seen a crash, so its members cannot rule out that they were away themselves.
 #[test]
 fn clusters_that_merge_owe_each_other_nothing() {
