@@ -60,7 +60,7 @@ pub(crate) struct Tunnels {
     pool: Pool,
     /// Number of members that were found blocked since the last ack of any test.
     streak: u32,
-    /// Whether datagrams to an address now take a tunnel, for the addresses of which membership has yet to learn.
+    /// The new states of the tunnels to these addresses, of which membership has yet to learn.
     verdicts: BTreeMap<SocketAddr, TunnelState>,
     /// No path and no tunnel has an earlier deadline. Finding the exact time after every input would visit all of them.
     wake_at: Option<Instant>,
@@ -167,6 +167,7 @@ impl Tunnels {
         };
         self.streak = 0;
         self.forget(addr);
+        self.verdicts.insert(addr, TunnelState::Unneeded);
         // An open tunnel stays until it is idle, because the member may need it for its own direction.
         if let Some(id) = self.pool.find_pending_dial(addr) {
             self.close(cx, streams, id);
@@ -198,7 +199,7 @@ impl Tunnels {
         self.paths.get(&addr).is_some_and(|path| path.stage == Stage::Blocked)
     }
 
-    /// Returns an address, and whether its datagrams now take a tunnel. The node passes that on to membership.
+    /// Returns an address, and the new state of its tunnel. The node passes that on to membership.
     pub(crate) fn take_verdict(&mut self) -> Option<(SocketAddr, TunnelState)> {
         self.verdicts.pop_first()
     }

@@ -104,13 +104,17 @@ impl Reachability {
         cx.emit(EventKind::ReachChanged { name, reach });
     }
 
+    /// Records that a probe was answered, perhaps through other members. A broken tunnel is then no sign of a death.
+    pub(super) fn on_any_ack(&mut self, cx: &mut Context, table: &Table, member: MemberId) {
+        if self.0.get(&member).is_some_and(|failures| failures.tunnel == TunnelState::Broken) {
+            self.change_and_report(cx, table, member, |it| it.tunnel = TunnelState::Unneeded);
+        }
+    }
+
     /// Records that a probe was answered by a datagram in time.
     pub(super) fn on_datagram_ack(&mut self, cx: &mut Context, table: &Table, member: MemberId) {
         self.change_and_report(cx, table, member, |failures| {
             failures.datagrams_lost = false;
-            if failures.tunnel == TunnelState::Broken {
-                failures.tunnel = TunnelState::Unneeded;
-            }
             failures.has_acked_since = failures.stream_failures > 0;
         });
     }
