@@ -188,10 +188,12 @@ fn random_histories_have_no_silent_loss_and_no_false_report() {
     (first..first + if crate::is_whole() { 100 } else { 4 }).for_each(check_history);
 }
 
-/// A member resumes after a long pause, and finds broadcasts in its socket that are older than member 12.
+/// A member resumes after a long pause, and finds broadcasts in its socket that are older than a new member. In the first history
+/// it could pass them on, and in the second it could name them in an account.
 #[test]
 fn a_new_member_reports_no_broadcast_from_before_its_start() {
     check_history(35);
+    check_history(940_082);
 }
 
 /// Plays a random history, and compares each member's reports with the broadcasts that it lacks.
