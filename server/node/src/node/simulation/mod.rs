@@ -83,3 +83,9 @@ fn a_seed_replays_exactly() {
         assert_eq!(run(), run());
     }
 }
+
+/// In this seed, the only peer of a leaving node restarts without seeds, before any probe has failed.
+#[test]
+fn a_peer_that_has_restarted_unnoticed_becomes_the_heir() {
+    assert_eq!(story::run(6_620_024, &mut BTreeSet::new()).err(), None);
+}
