@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use kv_config::resolve::is_outage;
 use kv_config::{Seed, SeedPlace};
+use kv_status::member_role::may_be_node;
 use kv_store::Replica;
-use rumormill::{Instant, Node};
+use rumormill::{Instant, MemberState, Node};
 use rumormill_net::{Addresses, HostName, SeedNames};
 
 use super::seed_answers::without_default_port;
@@ -93,7 +94,8 @@ impl SeedWait {
             self.reached.retain(|&reached| reached != addr);
             self.settled.extend(has_reported.then_some(addr));
         }
-        self.settled.extend(self.reached.drain(..));
+        // A node that we list as dead answers a join before it refutes its death, and only then reports its store.
+        self.settled.extend(self.reached.drain(..).filter(|&addr| !has_dead_node(node, addr)));
         self.settled.retain(is_seed);
 
         let own = node.local().addr;
@@ -151,6 +153,12 @@ impl SeedWait {
         self.retry_at = now + RETRY_INTERVAL;
         self.awaited.iter().flat_map(|seed| &seed.addrs).copied().collect()
     }
+}
+
+/// Returns whether a dead node has this address, and no live member has taken the address since.
+fn has_dead_node(node: &Node, addr: SocketAddr) -> bool {
+    node.members_at(addr).live().next().is_none()
+        && node.members_at(addr).any(|it| it.state == MemberState::Dead && may_be_node(it.meta))
 }
 
 /// Returns whether an address comes from the entry by which Debian maps a host's own name to loopback. The node need not

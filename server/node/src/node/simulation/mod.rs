@@ -89,3 +89,9 @@ fn a_seed_replays_exactly() {
 fn a_peer_that_has_restarted_unnoticed_becomes_the_heir() {
     assert_eq!(story::run(6_620_024, &mut BTreeSet::new()).err(), None);
 }
+
+/// In this seed, the only node with the keys answers the join of a new node that still lists it as dead.
+#[test]
+fn a_seed_that_returns_from_the_dead_is_loaded() {
+    assert_eq!(story::run(6_630_296, &mut BTreeSet::new()).err(), None);
+}
