@@ -20,7 +20,7 @@ const KILL_AFTER: Duration = Duration::from_secs(10);
 const HANDOVER_MAX: Duration = Duration::from_secs(30);
 /// Length of a run. It leaves 40 s after the latest possible call for answers, late deliveries and reports.
 const RUN_TIME: Duration = Duration::from_secs(87);
-/// Time for which a sole founder runs before the plan begins. By then it has stopped waiting for its seeds.
+/// Time for which a sole founder runs before the plan begins. By then its maps have stopped waiting for its seeds.
 const SOLE_FOUNDER_LEAD: Duration = Duration::from_secs(20);
 
 struct Story {

@@ -104,7 +104,7 @@ impl Handoff {
         self.started_at.get_or_insert(now);
     }
 
-    /// Contacts the members that could become heirs, but are not live here or do not answer. Call this in every turn of a handoff.
+    /// Contacts the members that could become heirs, but are not live here or have never answered. Call this in every turn of a handoff.
     ///
     /// `claimants` are the processes that claim the name of a member, each with its address if that address is new.
     pub fn seek_heir(
@@ -122,13 +122,17 @@ impl Handoff {
         self.search_at = now + SEARCH_INTERVAL;
         // The reservation of a successor's name may outlast the time limit of the leave.
         node.admit_successors(now);
-        let is_unanswered =
-            replica.is_isolated() && self.started_at.is_some_and(|at| now >= at + DEAF_AFTER);
-        if self.holders == Holders::Permanent && (node.live_members() == 1 || is_unanswered) {
-            // Dead and departed members may be back at their old addresses. A silent member may have restarted too quickly to be
-            // found dead, and then answers probes although it does not know us.
-            let others = node.members().filter(|member| member.name != node.local().name);
-            claimants.extend(others.map(|member| (member.name.clone(), Some(member.addr))));
+        if self.holders == Holders::Permanent && node.live_members() == 1 {
+            // Dead and departed members may be back at their old addresses.
+            let gone = node.members().filter(|member| !member.state.is_live());
+            claimants.extend(gone.map(|member| (member.name.clone(), Some(member.addr))));
+        } else if self.holders == Holders::Permanent
+            && replica.is_isolated()
+            && self.started_at.is_some_and(|at| now >= at + DEAF_AFTER)
+        {
+            // A silent peer may have restarted too quickly to be found dead, and then answers probes although it does not know us.
+            let peers = replica.reported_completeness().filter_map(|(name, _)| node.member(name));
+            claimants.extend(peers.map(|member| (member.name.clone(), Some(member.addr))));
         }
         // A successor's claim counts only after it has refuted our suspicion of its predecessor. We send no gossip to its
         // address, so it learns of that suspicion from an exchange of member lists.

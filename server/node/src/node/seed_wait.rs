@@ -1,7 +1,8 @@
 //! The seeds for which a new store waits before it founds a cluster.
 //!
 //! Any seed may be the only node with the cluster's keys. So a seed has answered only when its store has reported, or when
-//! it has accepted a join and has no store. A seed that refuses the gossip key or the label has not answered.
+//! it has accepted a join and has no store. A seed that refuses the gossip key or the label has not answered, nor has one that
+//! is still listed as a dead node.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -33,8 +34,8 @@ pub(super) struct AwaitedSeed {
 #[derive(Debug, Default)]
 pub(super) struct SeedWait {
     awaited: Vec<AwaitedSeed>,
-    /// The addresses that have accepted a join since the last update.
-    reached: Vec<SocketAddr>,
+    /// The addresses that have accepted a join, and that may yet turn out to have a store.
+    reached: BTreeSet<SocketAddr>,
     /// The addresses of seeds that have answered, or that the operator has declared gone.
     settled: BTreeSet<SocketAddr>,
     /// The texts of the seeds that the operator has declared gone.
@@ -51,7 +52,7 @@ impl SeedWait {
 
     /// Records that an address has accepted a join.
     pub(super) fn on_reached(&mut self, seed: SocketAddr) {
-        self.reached.push(seed);
+        self.reached.insert(seed);
     }
 
     /// Records that a member has appeared, or that a lookup has ended. Either may mean that a seed is up now.
@@ -91,11 +92,11 @@ impl SeedWait {
         let stores = stores.filter_map(|(name, it)| Some((node.member(name)?.addr, it.is_some())));
         for (addr, has_reported) in stores.filter(|(addr, _)| is_seed(addr)) {
             // A node can fail between its answer to the join and the report of its store.
-            self.reached.retain(|&reached| reached != addr);
+            self.reached.remove(&addr);
             self.settled.extend(has_reported.then_some(addr));
         }
         // A node that we list as dead answers a join before it refutes its death, and only then reports its store.
-        self.settled.extend(self.reached.drain(..).filter(|&addr| !has_dead_node(node, addr)));
+        self.settled.extend(self.reached.extract_if(.., |&addr| !has_dead_node(node, addr)));
         self.settled.retain(is_seed);
 
         let own = node.local().addr;
