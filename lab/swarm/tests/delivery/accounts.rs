@@ -130,7 +130,7 @@ fn a_new_member_that_is_away_during_a_deploy_counts_from_its_join() {
 /// The writer keeps its broadcasts for the members that it lists, which fetch them when they are too old to be passed on.
 #[test]
 fn a_member_that_has_joined_while_a_writer_was_away_counts_its_losses() {
-    for seed in seeds(3) {
+    for (seed, stays) in seeds(3).flat_map(|seed| [(seed, true), (seed, false)]) {
         let mut cluster = Cluster::settled(seed, 4);
         cluster.cut_off(&[1]);
         let member = cluster.grow(1, 0);
@@ -140,6 +140,14 @@ fn a_member_that_has_joined_while_a_writer_was_away_counts_its_losses() {
         cluster.wait(45 * SECOND);
         cluster.world.open_links();
         cluster.join(1, 0);
+        if !stays {
+            assert!(
+                cluster
+                    .world
+                    .run_until(MINUTE, |world| world.app(id(0)).unwrap().arrivals.len() == 3)
+            );
+            cluster.world.crash(id(1));
+        }
         cluster.heal();
         assert_eq!(cluster.losses(&[0], 0), Losses::default(), "seed {seed}");
         assert_counted(seed, cluster.losses(&[member], 0));
