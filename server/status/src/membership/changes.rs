@@ -138,11 +138,7 @@ fn describe(fact: &EventKind, own: &NodeName) -> Option<(ChangeKind, String, Str
             (ChangeKind::Recovered, text(name), cause)
         }
         EventKind::ReachChanged { name, reach } => {
-            // The name of that reach is no subject for a sentence, and its hint explains the tunnel.
-            let transports = if *reach == Reach::Tunneled { Reach::StreamsOnly } else { *reach };
-            let cause =
-                format!("{transports} get through to it from this node{}", reach_hint(*reach));
-            (ChangeKind::Reach, text(name), cause)
+            (ChangeKind::Reach, text(name), describe_reach(*reach))
         }
         EventKind::Failed { name, accusers, .. } => {
             (ChangeKind::Failed, text(name), describe_failure(accusers))
@@ -198,6 +194,12 @@ fn describe_conflict(existing: SocketAddr, other: SocketAddr) -> String {
 
 fn describe_name_taken(by: SocketAddr) -> String {
     format!("{by} has this name, and others know only that one: give this node another --name")
+}
+
+fn describe_reach(reach: Reach) -> String {
+    // The name of a tunnel's reach is no subject for a sentence, and its hint explains the tunnel.
+    let transports = if reach == Reach::Tunneled { Reach::StreamsOnly } else { reach };
+    format!("{transports} get through to it from this node{}", reach_hint(reach))
 }
 
 /// Returns the likely cause why only one of UDP and TCP works.
