@@ -339,6 +339,21 @@ fn a_process_can_come_back_under_its_name_at_another_address() {
 }
 
 #[test]
+fn a_dial_does_not_follow_a_process_that_moves_meanwhile() {
+    let network = Network { latency: Latency::Uniform(10 * MS), ..Network::default() };
+    let mut world = World::new(1, network);
+    for index in [A, B] {
+        world.spawn(Spawn::numbered(index, Params::lan()), Inbox::default());
+    }
+    let old = world.addr(id(B));
+    world.call(id(A), |ctl, _| ctl.call(|node, now| node.join(now, &[old])));
+    world.crash(id(B));
+    world.restart_at(id(B), "10.9.9.9:7946".parse().unwrap(), Params::lan(), Inbox::default());
+    world.run_for(SECOND);
+    assert_eq!(world.stats().streams, 0);
+}
+
+#[test]
 fn a_process_whose_address_changes_is_unheard_until_it_knows_and_then_known_there() {
     let config = Config { reclaim_after: Some(SECOND), ..lively() };
     let mut world = World::watched(3, Network::default(), Log::default());

@@ -17,7 +17,9 @@ impl<A: App, W: Watch> World<A, W> {
         match event {
             WorldEvent::Wake { process, boot } => self.wake(process, boot),
             WorldEvent::Packet { from, to, bytes } => self.deliver(from, to, &bytes),
-            WorldEvent::Dial { from, boot, stream, to } => self.accept(from, boot, stream, to),
+            WorldEvent::Dial { from, boot, stream, to, addr } => {
+                self.accept(from, boot, stream, (to, addr))
+            }
             WorldEvent::Link { hop, new } => self.enter_hop(hop, new.map(|event| *event)),
             WorldEvent::Stream { to, boot, stream, stream_event } => {
                 self.deliver_stream_event(to, boot, stream, &stream_event);
@@ -60,12 +62,20 @@ impl<A: App, W: Watch> World<A, W> {
         self.drain(to);
     }
 
-    fn accept(&mut self, from: ProcessId, boot: u32, stream: StreamId, to: ProcessId) {
+    fn accept(
+        &mut self,
+        from: ProcessId,
+        boot: u32,
+        stream: StreamId,
+        (to, addr): (ProcessId, SocketAddr),
+    ) {
         // Compare the boot too, because a restarted process reuses stream ids.
         let is_wanted =
             self.processes[from.index()].boot == boot && self.dials.remove(&(from, stream));
         let caller = SocketAddr::new(self.processes[from.index()].addr.ip(), STREAM_PORT);
-        let Some(theirs) = self.accept_stream(caller, to) else {
+        // The process may have moved while the attempt was in flight. A tunnel would then keep its former address alive.
+        let has_addr = self.by_addr.get(&addr) == Some(&to);
+        let Some(theirs) = has_addr.then(|| self.accept_stream(caller, to)).flatten() else {
             self.travel(
                 to,
                 from,

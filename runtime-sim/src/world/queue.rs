@@ -13,7 +13,7 @@ use crate::process::ProcessId;
 pub(super) enum WorldEvent {
     Wake { process: ProcessId, boot: u32 },
     Packet { from: SocketAddr, to: ProcessId, bytes: Box<[u8]> },
-    Dial { from: ProcessId, boot: u32, stream: StreamId, to: ProcessId },
+    Dial { from: ProcessId, boot: u32, stream: StreamId, to: ProcessId, addr: SocketAddr },
     Stream { to: ProcessId, boot: u32, stream: StreamId, stream_event: StreamEvent },
     // A limited link serves its streams. `new` is a datagram or a stream event that has just reached the link.
     Link { hop: Hop, new: Option<Box<Self>> },

@@ -113,9 +113,9 @@ impl<A: App, W: Watch> World<A, W> {
 
     // ── Streams ─────────────────────────────────────────────────────────────────────────────────
 
-    pub(super) fn dial(&mut self, from: ProcessId, stream: StreamId, to: SocketAddr) {
+    pub(super) fn dial(&mut self, from: ProcessId, stream: StreamId, addr: SocketAddr) {
         let boot = self.processes[from.index()].boot;
-        let Some(&to) = self.by_addr.get(&to) else {
+        let Some(&to) = self.by_addr.get(&addr) else {
             let stream_event = StreamEvent::Failed;
             return self
                 .queue
@@ -127,7 +127,7 @@ impl<A: App, W: Watch> World<A, W> {
             self.stats.black_holes += 1;
             return;
         }
-        self.travel(from, to, WorldEvent::Dial { from, boot, stream, to });
+        self.travel(from, to, WorldEvent::Dial { from, boot, stream, to, addr });
     }
 
     pub(super) fn write(&mut self, from: ProcessId, stream: StreamId, bytes: &[u8]) {
