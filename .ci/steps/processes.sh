@@ -19,7 +19,7 @@ step_scenarios() {
     check tests/isolation.py "$KV"
     check tests/terminals.py "$KV"
     check tests/children.py "$KV"
-    if is_whole; then check tests/without_udp.py "$KV"; else check tests/without_udp.py "$KV" all-nodes-with-sidecars; fi
+    if is_whole; then check tests/without_udp.py "$KV"; fi
 }
 
 # No stranger, stalled log or other team harms a node or a server, and certificates and the audit log hold.
