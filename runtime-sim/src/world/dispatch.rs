@@ -18,7 +18,7 @@ impl<A: App, W: Watch> World<A, W> {
             WorldEvent::Wake { process, boot } => self.wake(process, boot),
             WorldEvent::Packet { from, to, bytes } => self.deliver(from, to, &bytes),
             WorldEvent::Dial { from, boot, stream, to, addr } => {
-                self.accept(from, boot, stream, (to, addr))
+                self.accept(from, boot, stream, (to, addr));
             }
             WorldEvent::Link { hop, new } => self.enter_hop(hop, new.map(|event| *event)),
             WorldEvent::Stream { to, boot, stream, stream_event } => {
