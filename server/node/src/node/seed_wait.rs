@@ -34,7 +34,7 @@ pub(super) struct AwaitedSeed {
 #[derive(Debug, Default)]
 pub(super) struct SeedWait {
     awaited: Vec<AwaitedSeed>,
-    /// The addresses that have accepted a join, and that may yet turn out to have a store.
+    /// The addresses that have accepted a join since the last update.
     reached: BTreeSet<SocketAddr>,
     /// The addresses of seeds that have answered, or that the operator has declared gone.
     settled: BTreeSet<SocketAddr>,
@@ -96,7 +96,9 @@ impl SeedWait {
             self.settled.extend(has_reported.then_some(addr));
         }
         // A node that we list as dead answers a join before it refutes its death, and only then reports its store.
-        self.settled.extend(self.reached.extract_if(.., |&addr| !has_dead_node(node, addr)));
+        // Its answer is not kept, or a seed that has died again would pass for one without a store once its record has gone.
+        let reached = core::mem::take(&mut self.reached);
+        self.settled.extend(reached.into_iter().filter(|&addr| !has_dead_node(node, addr)));
         self.settled.retain(is_seed);
 
         let own = node.local().addr;
