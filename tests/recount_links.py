@@ -24,9 +24,10 @@ BROADCASTS = 2
 
 
 def list_sends(traces: list[list[dict]]) -> list[tuple[int, int, dict]]:
-    """Returns each datagram after the warm-up, with the indices of its sender and its recipient."""
+    """Returns each datagram of the measurement, with the indices of its sender and its recipient."""
     indices = {trace[0]["addr"]: index for index, trace in enumerate(traces)}
-    measured = [trace[trace.index(select(trace, "mark")[0]) :] for trace in traces]
+    # A node can still answer a ping after it has written its last counters.
+    measured = [it[it.index(select(it, "mark")[0]) : it.index(select(it, "end")[0])] for it in traces]
     return [(node, indices[it["to"]], it) for node, trace in enumerate(measured) for it in select(trace, "send")]
 
 
@@ -93,9 +94,7 @@ def recount_ring(traces: list[list[dict]]) -> Counter:
         sums["time_ms"] += (max(it["t"] for it in select(events, "recv") if it["id"] == rumor) - start) / NS_PER_MS
     sends = list_sends(traces)
     before, after = (sum(it["counters"]["packets_sent"] for it in select(events, kind)) for kind in ("mark", "end"))
-    # A node can still answer a ping after it has written its last counters.
-    counted = len(list_sends([trace[: trace.index(select(trace, "end")[0])] for trace in traces]))
-    expect(counted == after - before, f"the traces have {counted} of {after - before} datagrams")
+    expect(len(sends) == after - before, f"the traces have {len(sends)} of {after - before} datagrams")
     for a, b, send in sends:
         links = min((a - b) % RING_NODES, (b - a) % RING_NODES)
         size = links * (send["bytes"] + HEADERS_LEN)

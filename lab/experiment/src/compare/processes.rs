@@ -233,7 +233,11 @@ fn read_log(traces: &[(usize, Trace)], addrs: &[SocketAddr]) -> Result<RunLog, R
                     }
                 }
                 Event::Mark { counters, .. } => at_mark = control_bytes(counters),
-                Event::End { counters, .. } => at_end = control_bytes(counters),
+                Event::End { counters, .. } => {
+                    at_end = control_bytes(counters);
+                    // A node can still answer a ping, but whether that answer is in the file by now is a matter of chance.
+                    break;
+                }
                 Event::Node { .. } | Event::Create { .. } | Event::Tell { .. } => {}
             }
         }
