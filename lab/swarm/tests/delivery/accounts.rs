@@ -130,7 +130,9 @@ fn a_new_member_that_is_away_during_a_deploy_counts_from_its_join() {
 /// The writer keeps its broadcasts for the members that it lists, which fetch them when they are too old to be passed on.
 #[test]
 fn a_member_that_has_joined_while_a_writer_was_away_counts_its_losses() {
-    for (seed, stays) in seeds(3).flat_map(|seed| [(seed, true), (seed, false)]) {
+    let endings: [Option<Story>; 3] =
+        [None, Some(|it| _ = it.world.crash(id(1))), Some(|it| it.leave(1))];
+    for (seed, ending) in seeds(3).flat_map(|seed| endings.map(|ending| (seed, ending))) {
         let mut cluster = Cluster::settled(seed, 4);
         cluster.cut_off(&[1]);
         let member = cluster.grow(1, 0);
@@ -140,13 +142,13 @@ fn a_member_that_has_joined_while_a_writer_was_away_counts_its_losses() {
         cluster.wait(45 * SECOND);
         cluster.world.open_links();
         cluster.join(1, 0);
-        if !stays {
+        if let Some(end_writer) = ending {
             assert!(
                 cluster
                     .world
                     .run_until(MINUTE, |world| world.app(id(0)).unwrap().arrivals.len() == 3)
             );
-            cluster.world.crash(id(1));
+            end_writer(&mut cluster);
         }
         cluster.heal();
         assert_eq!(cluster.losses(&[0], 0), Losses::default(), "seed {seed}");
