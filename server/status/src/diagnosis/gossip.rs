@@ -306,7 +306,7 @@ pub(super) fn tunnel_note(evidence: &Evidence) -> Option<Problem> {
     Some(Problem::new(
         format!("only TCP reaches {}, so datagrams take a tunnel", enumerate(&names)),
         format!(
-            "everything arrives, but is slower when packets get lost; to avoid that, open UDP {place}"
+            "a tunnel loses nothing, but is slower when packets get lost; to avoid that, open UDP {place}"
         ),
     ))
 }
