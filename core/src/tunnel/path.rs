@@ -83,7 +83,8 @@ impl Path {
     ) -> Option<PathStep> {
         self.deadline().filter(|&at| at <= now)?;
         self.due_at = now;
-        let (rounds, schedule, last_wait) = match &mut self.stage {
+        let is_first_test = self.stage == Stage::Testing { rounds: 0 };
+        let (rounds, schedule, round_trip) = match &mut self.stage {
             Stage::Testing { rounds } if *rounds < FIRST_ROUNDS.len() => {
                 (rounds, FIRST_ROUNDS, rtt)
             }
@@ -103,8 +104,10 @@ impl Path {
         };
         let count = schedule[*rounds];
         *rounds += 1;
-        // The acks of a distant member get the time to arrive before the next stage begins.
-        let wait = if *rounds == schedule.len() { last_wait.min(timeout) } else { Duration::ZERO };
+        // The acks of a distant member get the time to arrive before the next stage begins. They get that time after the first
+        // test too, because its ack ends most doubts.
+        let is_awaited = is_first_test || *rounds == schedule.len();
+        let wait = if is_awaited { round_trip.min(timeout) } else { Duration::ZERO };
         self.due_at = now + timeout / ROUNDS_PER_TIMEOUT + wait;
         Some(PathStep::Test { count })
     }
@@ -162,9 +165,9 @@ mod tests {
             }
         }
         let test = |count| PathStep::Test { count };
-        let before = [(0, test(1)), (100, test(1)), (200, test(1)), (300, test(1))];
-        let after = [(500, test(2)), (600, test(4)), (700, test(8)), (800, test(12))];
-        let expected = [&before[..], &[(430, PathStep::Dial)], &after, &[(970, PathStep::Block)]];
+        let before = [(0, test(1)), (130, test(1)), (230, test(1)), (330, test(1))];
+        let after = [(530, test(2)), (630, test(4)), (730, test(8)), (830, test(12))];
+        let expected = [&before[..], &[(460, PathStep::Dial)], &after, &[(1_000, PathStep::Block)]];
         assert_eq!(steps, expected.concat());
     }
 }
