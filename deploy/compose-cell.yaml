@@ -7,7 +7,8 @@ x-server: &server
   # deploy/image.sh builds the image. A registry may have another image of this name.
   pull_policy: never
   entrypoint: [kv-demo, cell]
-  restart: on-failure
+  # With on-failure, a container that has stopped cleanly for a reboot would stay down.
+  restart: unless-stopped
   # A server hands over its leadership and leaves before it exits. Docker's default is 10 s.
   stop_grace_period: 30s
   environment:

@@ -4,7 +4,8 @@ x-node: &node
   image: kv-demo
   # deploy/image.sh makes it. Somebody else's may have the same name elsewhere.
   pull_policy: never
-  restart: on-failure
+  # With on-failure, a container that has stopped cleanly for a reboot would stay down.
+  restart: unless-stopped
   # A node hands over its keys and messages before it exits, which takes 25 s at most.
   stop_grace_period: 30s
   environment:

@@ -22,10 +22,12 @@ step_scenarios() {
     if is_whole; then check tests/without_udp.py "$KV"; fi
 }
 
-# No stranger, stalled log or other team harms a node or a server, and certificates and the audit log hold.
+# No stranger, other user, stalled log or other team harms a node or a server, and secrets, certificates and the audit log hold.
 step_guards() {
     needs_program
     check tests/strangers.py "$KV"
+    check tests/local_users.py "$KV"
+    check tests/secret_files.py "$KV"
     check tests/stalled_log.py "$KV"
     check tests/teams.py "$KV"
     check tests/certificates.py "$KV"

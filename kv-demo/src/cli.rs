@@ -24,6 +24,7 @@ mod operate;
 #[cfg(test)]
 #[cfg(feature = "lab")]
 mod reference;
+mod secret_error;
 mod server;
 mod services;
 mod setting_name;
@@ -43,8 +44,8 @@ use kv_terminal::program;
 
 use access::TokenArgs;
 use backup::BackupArgs;
-pub(crate) use cell::CellArgs;
-pub(crate) use chat::ChatArgs;
+pub(crate) use cell::{CellArgs, CellFlagsError};
+pub(crate) use chat::{ChatArgs, ChatFailure};
 use completion::CompletionArgs;
 use environment::ReadError;
 pub(crate) use import::ImportArgs;
@@ -56,6 +57,7 @@ pub(crate) use node::{NodeArgs, SetupError, check_node};
 use node_addr::NodeAddrArgs;
 pub(crate) use node_addr::{check_local_node, choose_member, quick_client};
 pub(crate) use operate::{ForgetArgs, JoinArgs, KeysArgs, LeaveArgs};
+pub(crate) use secret_error::UnusableSecret;
 pub(crate) use services::{RunArgs, ServiceArgs, ServicesArgs};
 pub(crate) use top::TopArgs;
 use values::{Listed, unlisted};
@@ -179,8 +181,8 @@ pub(crate) fn incomplete_start<'a>(
 ) -> Option<&'a IncompleteStart> {
     match (error.downcast_ref(), error.downcast_ref(), error.downcast_ref()) {
         (Some(SetupError::Incomplete(refusal)), _, _)
-        | (_, Some(cell::CellFlagsError::Incomplete(refusal)), _)
-        | (_, _, Some(chat::ChatFailure::Incomplete(refusal))) => Some(refusal),
+        | (_, Some(CellFlagsError::Incomplete(refusal)), _)
+        | (_, _, Some(ChatFailure::Incomplete(refusal))) => Some(refusal),
         _ => None,
     }
 }

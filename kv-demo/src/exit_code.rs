@@ -6,10 +6,47 @@
 use std::error::Error;
 use std::process::ExitCode;
 
+use kv_config::wire::WireError;
+use kv_node::node::NodeError;
+use kv_node::resp::RespError;
 use kv_terminal::exit::{EXIT_UNANSWERED, NegativeAnswer};
 
 use crate::cell::operate::OperateError;
-use crate::cli::Command;
+use crate::cell::serve::CellError;
+use crate::cli::{CellFlagsError, ChatFailure, Command, SetupError, UnusableSecret};
+
+/// Returns whether a member has not started because of one of its secrets. A service manager must not repeat such a start.
+pub(crate) fn is_about_secret(error: &(dyn Error + 'static)) -> bool {
+    error.is::<UnusableSecret>()
+        || matches!(
+            error.downcast_ref(),
+            Some(SetupError::Wire(WireError::Keys(_)) | SetupError::SecretFile(_))
+        )
+        || matches!(
+            error.downcast_ref(),
+            Some(CellFlagsError::Wire(WireError::Keys(_)) | CellFlagsError::SecretFile(_))
+        )
+        || matches!(error.downcast_ref(), Some(ChatFailure::Wire(WireError::Keys(_))))
+        || matches!(
+            error.downcast_ref(),
+            Some(
+                NodeError::SavedKeys(_)
+                    | NodeError::LastRun(_)
+                    | NodeError::Token(_)
+                    | NodeError::Resp(RespError::Secret(_) | RespError::Tls(_))
+            )
+        )
+        || matches!(
+            error.downcast_ref(),
+            Some(
+                CellError::SavedKeys(_)
+                    | CellError::Token(_)
+                    | CellError::InvalidToken(_)
+                    | CellError::Password(_)
+                    | CellError::Tls(_)
+            )
+        )
+}
 
 /// Returns whether a command only asks a running server a question.
 pub(crate) fn is_reading(command: &Command) -> bool {

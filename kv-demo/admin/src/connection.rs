@@ -9,8 +9,7 @@ use std::io::Write as _;
 use std::net::{IpAddr, TcpStream};
 use std::sync::OnceLock;
 
-use kv_config::secret::in_environment;
-use kv_config::{HTTP_TOKEN, SeedAddr};
+use kv_config::SeedAddr;
 use kv_status::port_diagnosis;
 use rumormill_lock::Tls;
 use rumormill_lock::blocking::Client;
@@ -30,7 +29,6 @@ struct ConnectionSettings {
 static SETTINGS: OnceLock<ConnectionSettings> = OnceLock::new();
 
 /// Sets the TLS settings and the token of all clients that this process creates afterwards. Only the first call counts.
-/// Without `token`, the variable `KV_DEMO_HTTP_TOKEN` may hold one.
 pub fn configure(tls: Option<Tls>, token: Option<Zeroizing<String>>) {
     if SETTINGS.get_or_init(|| ConnectionSettings { tls, token }).tls.is_some() {
         port_diagnosis::use_tls(exchange_over_tls);
@@ -41,20 +39,23 @@ fn tls() -> Option<&'static Tls> {
     SETTINGS.get()?.tls.as_ref()
 }
 
+pub(crate) fn uses_tls() -> bool {
+    tls().is_some()
+}
+
 pub(crate) fn token() -> Option<Zeroizing<String>> {
-    let token = SETTINGS.get().and_then(|settings| settings.token.clone());
-    token.or_else(|| in_environment(HTTP_TOKEN))
+    SETTINGS.get()?.token.clone()
 }
 
 /// Returns the URL of a server's root, which ends in a slash.
 pub(crate) fn root_url(addr: &SeedAddr) -> String {
-    format!("{}://{addr}/", if tls().is_some() { "https" } else { "http" })
+    format!("{}://{addr}/", if uses_tls() { "https" } else { "http" })
 }
 
 /// Returns the flag with which another command reaches a server, for messages.
 #[must_use]
 pub fn http_flag(addr: &SeedAddr) -> String {
-    format!("--http {}{addr}", if tls().is_some() { "https://" } else { "" })
+    format!("--http {}{addr}", if uses_tls() { "https://" } else { "" })
 }
 
 /// Creates a client for the servers of a cell.

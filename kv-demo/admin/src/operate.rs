@@ -67,6 +67,15 @@ pub enum OperateError {
         /// Time since the request.
         waited: Duration,
     },
+    /// The member is on another machine, and the connection has no TLS.
+    #[error(
+        "the new gossip key would cross the network in clear: run this command on the member's own machine, or give the member's \
+         HTTP port a certificate and write https:// in --http"
+    )]
+    KeyInClear,
+    /// The input is not a fingerprint.
+    #[error(transparent)]
+    Fingerprint(#[from] kv_config::keys::KeyChangeError),
     /// The input is not a valid keyring.
     #[error(transparent)]
     Keys(#[from] KeyFileError),

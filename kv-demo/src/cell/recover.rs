@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::path::Path;
 
+use kv_common::escape::shell_word;
 use kv_terminal::terminal::escape;
 use rumormill_coord::serve::{Survivor, SurvivorError};
 use thiserror::Error;
@@ -22,7 +23,7 @@ pub(crate) enum RecoverError {
     /// The other servers were not declared lost.
     #[error(
         "this server has {}, and its last entry is {index} of term {term}. It needs a majority of its cell, whose other servers are: {others}. If these are gone for good, or if you rename their --data-dir before they start again, \
-         then add --lost {others}", describe_keys(*keys, *redis_keys)
+         then add --lost {}", describe_keys(*keys, *redis_keys), shell_word(others)
     )]
     NotLost {
         /// Number of keys on this server.

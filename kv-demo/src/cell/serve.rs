@@ -12,9 +12,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kv_common::access::Access;
+use kv_common::local_user::LocalUsers;
 use kv_common::log_output::LogOutput;
 use kv_common::tls::{HttpTls, TlsError, TlsFiles};
-use kv_config::keys::{KeyFile, KeyStore};
+use kv_config::exposure::Insecure;
+use kv_config::keys::{KeyFile, KeyFileError, KeyStore};
 use kv_config::resolve::Resolver;
 use kv_config::secret::{Secret, SecretError};
 use kv_config::server_options::{LogFormat, ServerOptions};
@@ -103,6 +105,14 @@ pub(crate) struct CellSetup {
     pub(crate) http_tls: Option<HttpTls>,
 }
 
+impl CellSetup {
+    /// Returns the users of this machine who may use the ports that have no secret.
+    fn local_users(&self) -> LocalUsers {
+        let admits_all = self.server.insecure.contains(&Insecure::Loopback);
+        if admits_all { LocalUsers::All } else { LocalUsers::Own }
+    }
+}
+
 /// Configuration of the gossip with other datacentres.
 #[derive(Clone, Debug)]
 pub(crate) struct WanSetup {
@@ -139,6 +149,9 @@ pub(crate) enum CellError {
     /// The HTTP port cannot be served.
     #[error(transparent)]
     Open(#[from] HttpPortError),
+    /// The gossip keys in the data directory cannot be read.
+    #[error(transparent)]
+    SavedKeys(#[from] KeyFileError),
     /// The token cannot be read.
     #[error("--http-token-file or KV_DEMO_HTTP_TOKEN: {0}")]
     Token(#[from] SecretError),
@@ -206,11 +219,7 @@ pub(crate) fn check(setup: &CellSetup) -> Result<Plan, CellError> {
 /// Opens the store of the server's keys, and gives `setup` the keys that the server had when it stopped.
 fn open_keys(setup: &mut CellSetup) -> Result<Option<KeyStore>, CellError> {
     let Some(file) = setup.key_file.clone() else { return Ok(None) };
-    let (store, ring) = KeyStore::open(file, &setup.settings.wire.keyring, Some(&setup.data_dir))
-        .map_err(|error| CellError::System {
-        what: "read the saved keys",
-        source: io::Error::other(error),
-    })?;
+    let (store, ring) = KeyStore::open(file, &setup.settings.wire.keyring, Some(&setup.data_dir))?;
     setup.settings.wire.keyring = ring;
     Ok(Some(store))
 }
@@ -245,6 +254,7 @@ async fn serve(setup: &CellSetup, key_store: Option<KeyStore>) -> Result<(), Cel
     let pool = wan.as_ref().map(|wan| wan.pool().clone());
     let mut options = http::HttpOptions {
         token,
+        local_users: setup.local_users(),
         datacenter: setup.datacenter.clone(),
         wan,
         session_ttl_min: setup.session_ttl_min,

@@ -1,14 +1,17 @@
 //! Flags for named tokens and the audit log, and `kv-demo token`.
 
 use std::error::Error;
-use std::fs::OpenOptions;
+use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args, Subcommand};
 use kv_common::access::{Access, AccessFile, AuditFormat, AuditLog, NewToken, Prefixes, Rules};
 use kv_config::server_options::LogFormat;
+use kv_terminal::output_file::{make_private, redirected_file};
 use kv_terminal::text_file;
+
+use super::secret_error::UnusableSecret;
 
 /// Maximum size of the access file in bytes, which is enough for some 20 000 tokens.
 const FILE_LEN_MAX: u64 = 4 << 20;
@@ -51,7 +54,8 @@ impl AccessArgs {
 
     fn open_file(&self) -> Outcome<Option<AccessFile>> {
         let Some(path) = &self.access_file else { return Ok(None) };
-        Ok(Some(AccessFile::open(path, read_access_file)?))
+        let file = AccessFile::open(path, read_access_file);
+        Ok(Some(file.map_err(|error| UnusableSecret(error.to_string()))?))
     }
 }
 
@@ -125,8 +129,11 @@ impl TokenArgs {
             random.map_err(|error| format!("the system gives no random bytes: {error}"))?;
         let token = NewToken::new(&args.name, &rules, random)?;
         if args.token_file.is_none() {
-            kv_config::secret::make_private(io::stderr());
+            redirected_file(io::stderr()).inspect(make_private);
         }
+        // A file with content is an access file that a server may be reading as another user, and so keeps its mode.
+        let is_empty = |file: &File| file.metadata().is_ok_and(|about| about.len() == 0);
+        redirected_file(io::stdout()).filter(is_empty).inspect(make_private);
         // The token is saved first, so that a failure leaves no entry whose token nobody has.
         match &args.token_file {
             Some(path) => save_token(path, &token.secret).map_err(|error| {

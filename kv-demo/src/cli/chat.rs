@@ -8,8 +8,8 @@ use clap::Args;
 use clap::builder::{
     NonEmptyStringValueParser, PossibleValue, PossibleValuesParser, TypedValueParser,
 };
+use kv_common::escape::shell_word;
 use kv_config::exposure::{self, Credential, Exposure, Insecure, InsecureParser, Port, PortKind};
-use kv_config::greeting::quoted;
 use kv_config::settings::Settings;
 use kv_config::wire::{WireError, WireOptions};
 use kv_config::{Mode, Overrides, Preset, Seed, SeedAddr};
@@ -165,14 +165,15 @@ impl ChatArgs {
         let usual_bind = default_bind(&seeds);
         let lookup = AddrLookup { waits: false, prefers_v6: usual_bind.is_ipv6() };
         let bind = lookup.resolve("--bind", self.bind.as_ref())?.unwrap_or(usual_bind);
-        self.check_start(bind, &seeds)?;
+        let has_key = !wire.keyring.is_empty();
+        self.check_start(bind, &seeds, has_key)?;
         let setup = ChatSetup {
             group: self.group.clone(),
             order: self.order,
             expect: expect.into(),
             name: self.name.clone(),
             bind,
-            invitation: Some(self.invitation(bind)),
+            invitation: Some(self.invitation(bind, has_key)),
             seeds,
             settings: Settings { wire, ..self.settings() },
             forward_foreign: self.forward_foreign,
@@ -184,10 +185,15 @@ impl ChatArgs {
     }
 
     /// Refuses a chat that strangers could join.
-    fn check_start(&self, bind: SocketAddr, seeds: &[Seed]) -> Result<(), IncompleteStart> {
+    fn check_start(
+        &self,
+        bind: SocketAddr,
+        seeds: &[Seed],
+        has_key: bool,
+    ) -> Result<(), IncompleteStart> {
         let exposure = Exposure {
             ports: vec![Port { flag: "--bind", kind: PortKind::Members, addr: bind }],
-            credentials: self.encrypt_key_file.iter().map(|_| Credential::Key).collect(),
+            credentials: Vec::from_iter(has_key.then_some(Credential::Key)),
             waived: exposure::waived(&self.insecure),
         };
         let (role, seeds) = (Role::Chat, seeds.to_vec());
@@ -209,9 +215,9 @@ impl ChatArgs {
     }
 
     /// Command for other members to join the group, without the address.
-    fn invitation(&self, bind: SocketAddr) -> String {
+    fn invitation(&self, bind: SocketAddr, has_key: bool) -> String {
         let key_file = self.encrypt_key_file.as_ref().and_then(|path| path.file_name());
-        let is_open = key_file.is_none() && !bind.ip().to_canonical().is_loopback();
+        let is_open = !has_key && !bind.ip().to_canonical().is_loopback();
         let flags = [
             Some(("group", self.group.clone())),
             Some(("order", self.order.name().to_owned())),
@@ -221,7 +227,7 @@ impl ChatArgs {
             is_open.then(|| ("insecure", Insecure::Gossip.to_string())),
         ];
         let flags = flags.into_iter().flatten();
-        let flags = flags.map(|(flag, value)| format!(" --{flag} {}", quoted(&value)));
+        let flags = flags.map(|(flag, value)| format!(" --{flag} {}", shell_word(&value)));
         let paths = if self.follow_paths { " --follow-paths" } else { "" };
         format!("kv-demo chat{}{paths}", flags.collect::<String>())
     }
@@ -253,7 +259,10 @@ mod tests {
         for (flags, is_on) in [("", false), ("--follow-paths", true)] {
             let Command::Chat(args) = read(flags).unwrap().command else { panic!("a chat") };
             assert_eq!(args.settings().params().unwrap().follow_paths, is_on);
-            assert_eq!(args.invitation(default_bind(&[])).ends_with(" --follow-paths"), is_on);
+            assert_eq!(
+                args.invitation(default_bind(&[]), false).ends_with(" --follow-paths"),
+                is_on
+            );
         }
         assert!(read("--follow-paths --cell 127.0.0.1").is_err(), "a cell's chat uses no gossip");
     }

@@ -38,11 +38,11 @@ const CA_FILE: ClientFlag = ClientFlag {
     help: "Authorities that issue the servers' certificates, in PEM, instead of those of the system. An address without \
            http:// then means https://",
 };
-const TOKEN_FILE: ClientFlag = ClientFlag {
+pub(super) const TOKEN_FILE: ClientFlag = ClientFlag {
     long: "token-file",
     variable: "KV_DEMO_TOKEN_FILE",
     consul_variable: "CONSUL_HTTP_TOKEN_FILE",
-    help: "File whose first line is the token. KV_DEMO_HTTP_TOKEN or CONSUL_HTTP_TOKEN may hold the token instead",
+    help: "File with the token. KV_DEMO_HTTP_TOKEN or CONSUL_HTTP_TOKEN may hold the token instead",
 };
 const CLIENT_CERT: ClientFlag = ClientFlag {
     long: "client-cert",
@@ -153,6 +153,10 @@ impl Setting {
         paths::expand(self.value.as_ref()).map_err(|error| self.blame(&error))
     }
 
+    fn secret_path(&self) -> Result<PathBuf, String> {
+        paths::find_secret("".as_ref(), self.value.as_ref()).map_err(|error| self.blame(&error))
+    }
+
     fn blame(&self, error: &dyn Error) -> String {
         format!("{}: {error}", self.source)
     }
@@ -171,7 +175,7 @@ pub(crate) struct ClientSettings {
     client_cert: Option<Setting>,
     client_key: Option<Setting>,
     server_name: Option<Setting>,
-    /// The source of the token, unless `KV_DEMO_HTTP_TOKEN` holds it, and the token or the error of its path.
+    /// The source of the token, and the token or the error of its path.
     token: Option<(String, Result<Secret, String>)>,
 }
 
@@ -220,12 +224,13 @@ impl ClientSettings {
         // Whoever names a CA file expects TLS, and must not send a token in clear for having left out the scheme.
         let expects_tls = [CA_FILE, CLIENT_CERT, SERVER_NAME].iter().any(|it| own(it).is_some());
         let uses_tls = has_scheme(Scheme::Https) || expects_tls && !has_scheme(Scheme::Http);
-        let from_file = |file: Setting| (file.source.clone(), file.path().map(Secret::File));
+        let from_file = |file: Setting| (file.source.clone(), file.secret_path().map(Secret::File));
         let from_text = |text: Setting| {
             (text.source, Ok(Secret::Text(text.value.to_string_lossy().into_owned().into())))
         };
-        let takes_consul_token =
-            variable(HTTP_TOKEN).is_none() && (uses_tls || is_consul_addr(addrs, variable));
+        let own_token = own(&TOKEN_FILE).map(from_file);
+        let own_token = own_token.or_else(|| from_variable(HTTP_TOKEN).map(from_text));
+        let takes_consul_token = uses_tls || is_consul_addr(addrs, variable);
         let consul_token = from_variable(TOKEN_FILE.consul_variable).map(from_file);
         let consul_token =
             consul_token.or_else(|| from_variable("CONSUL_HTTP_TOKEN").map(from_text));
@@ -238,7 +243,7 @@ impl ClientSettings {
             client_cert: any(&CLIENT_CERT),
             client_key: any(&CLIENT_KEY),
             server_name: any(&SERVER_NAME),
-            token: own(&TOKEN_FILE).map(from_file).or(consul_token.filter(|_| takes_consul_token)),
+            token: own_token.or(consul_token.filter(|_| takes_consul_token)),
         }
     }
 
@@ -279,7 +284,7 @@ impl ClientSettings {
         match (&self.client_cert, &self.client_key) {
             (None, None) => Ok(tls),
             (Some(cert), Some(key)) => tls
-                .with_client_certificate(cert.path()?, key.path()?)
+                .with_client_certificate(cert.path()?, key.secret_path()?)
                 .map_err(|error| format!("{} and {}: {error}", cert.source, key.source)),
             (Some(alone), None) | (None, Some(alone)) => Err(format!(
                 "{} alone is not enough: give both --client-cert and --client-key",

@@ -294,16 +294,17 @@ fn key_to_flags(
     // An empty value counts as none, as in a variable.
     for text in key.values.iter().filter(|text| !text.is_empty()) {
         // Relative paths in a file are relative to the file's folder.
-        let value: OsString = match is_path(flag).then(|| paths::expand_in(folder, text.as_ref())) {
-            Some(Ok(path)) => path.into(),
-            Some(Err(error)) => {
-                return Err(ConfigError {
-                    place: key.place.clone(),
-                    problem: Problem::Path(error),
-                });
-            }
-            None => text.into(),
-        };
+        let value: OsString =
+            match is_path(flag).then(|| paths::expand_flag(&key.flag, folder, text.as_ref())) {
+                Some(Ok(path)) => path.into(),
+                Some(Err(error)) => {
+                    return Err(ConfigError {
+                        place: key.place.clone(),
+                        problem: Problem::Path(error),
+                    });
+                }
+                None => text.into(),
+            };
         let word = to_flag(server, flag, &value).map_err(|error| {
             let fix = match (error.source(), error.get(ContextKind::ValidValue)) {
                 (Some(fix), _) => fix.to_string(),

@@ -372,9 +372,8 @@ with the new key. Finally remove the old key:
 A change needs a token, or proof of a current key. On the member's machine, the command takes that proof from the \
 member's key file if you may read that file. Otherwise give --encrypt-key-file with a copy.
 
-Each change is also written to the key file, so that it survives a restart; comments in the file are lost. If the \
-file is read-only, the keys are saved in the --data-dir. \
-Keys are named by fingerprints, which are not secret. A node started without --encrypt-key-file has no keys to \
+Each change is saved in the --data-dir, and in the key file if that is writable; comments in the file are lost. \
+Keys are named by fingerprints, which are not secret. A member without encryption has no keys to \
 change.";
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ pub(crate) struct ImportArgs {
     /// Target: the Redis port of a cell's server or of a node, as given there by --resp
     #[arg(long, value_name = "HOST:PORT", value_parser = target)]
     to: SeedAddr,
-    /// File whose first line is the password of the source. The variable KV_DEMO_IMPORT_PASSWORD may hold the
+    /// File with the password of the source. The variable KV_DEMO_IMPORT_PASSWORD may hold the
     /// password itself
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,

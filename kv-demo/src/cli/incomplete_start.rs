@@ -6,8 +6,8 @@
 use std::fmt;
 use std::path::Path;
 
+use kv_common::escape::shell_word;
 use kv_config::exposure::{Credential, Exposure, Insecure, OpenPort, Port, PortKind};
-use kv_config::greeting::quoted;
 use kv_config::{Seed, SeedPlace};
 
 use super::usage_error::HIDDEN;
@@ -57,9 +57,8 @@ impl StartSettings {
 fn quote_word(word: &str) -> String {
     // A private key may have been given instead of its file.
     match word.split_once("-----BEGIN") {
-        Some((start, _)) => quoted(&format!("{start}{HIDDEN}")),
-        None if word.is_empty() => "''".to_owned(),
-        None => quoted(word),
+        Some((start, _)) => shell_word(&format!("{start}{HIDDEN}")).into_owned(),
+        None => shell_word(word).into_owned(),
     }
 }
 

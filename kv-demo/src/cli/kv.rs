@@ -10,8 +10,8 @@ use kv_admin::client::NodeClient;
 use kv_admin::connection::http_flag;
 use kv_admin::kv::{OtherStore, Store, StoreKind, find_elsewhere, json};
 use kv_admin::routing::{explain_isolation, needs_node};
+use kv_common::escape::{shell_operand, shell_word};
 use kv_config::SeedAddr;
-use kv_config::greeting::quoted;
 use kv_config::names::readable;
 use kv_status::port_diagnosis;
 use kv_store::VALUE_LEN_MAX;
@@ -244,12 +244,8 @@ impl KvArgs {
         };
         let found = if is_prefix { "keys with this prefix" } else { "this key" };
         let http = if has_default_addr() { String::new() } else { format!(" {}", http_flag(addr)) };
-        // After `--`, a key that begins with a dash is not mistaken for a flag.
-        let argument = if key.is_empty() {
-            String::new()
-        } else {
-            format!("{} {}", if key.starts_with('-') { " --" } else { "" }, quoted(key))
-        };
+        let argument =
+            if key.is_empty() { String::new() } else { format!(" {}", shell_operand(key)) };
         let describe = |other| match other {
             OtherStore::Keys(store) => {
                 format!(
@@ -259,13 +255,14 @@ impl KvArgs {
                 )
             }
             OtherStore::Redis(addr) => {
-                let port =
-                    addr.map(|it| format!(" -h {} -p {}", it.host, it.port)).unwrap_or_default();
+                let port = addr
+                    .map(|it| format!(" -h {} -p {}", shell_word(&it.host), it.port))
+                    .unwrap_or_default();
                 // GET fails for a key that is not a string, so the message suggests TYPE.
                 let verb = if verb == "get" { "type" } else { "del" };
                 format!(
                     "the cell's Redis data has {found}: `redis-cli{port} {verb} {}`",
-                    quoted(key)
+                    shell_word(key)
                 )
             }
         };

@@ -13,10 +13,13 @@ use kv_config::tag::Tag;
 use kv_config::wire::WireSettings;
 use kv_config::{FileFlag, HTTP_TOKEN, MemberFile, NodeOptions, RESP_PASSWORD, Seed};
 use kv_node::resp::{Memory, Policy, TlsFiles};
+use kv_terminal::program::{self, ENCRYPT_KEY};
 use kv_terminal::terminal::escape_json;
 
 use super::access::AccessArgs;
+use super::client::TOKEN_FILE;
 use super::gossip_addr::{AddrLookup, GossipAddr, GossipAddrError};
+use super::secret_error::UnusableSecret;
 use super::setting_name::SettingName;
 use super::tls::HttpTlsArgs;
 use super::values::{self, Listed, unlisted};
@@ -57,7 +60,7 @@ pub(super) struct ServerArgs {
     pub(super) own: NodeOptions,
     #[command(flatten)]
     pub(super) options: ServerOptions,
-    /// File whose first line is the bearer token of the HTTP API. Every client then needs the token, also on this
+    /// File with the bearer token of the HTTP API. Every client then needs the token, also on this
     /// machine, and may operate the member with it. The variable KV_DEMO_HTTP_TOKEN may hold the token instead
     #[arg(long, value_name = "FILE")]
     http_token_file: Option<PathBuf>,
@@ -166,9 +169,42 @@ impl ServerArgs {
         Exposure { ports: ports.collect(), credentials, waived: self.options.insecure.clone() }
     }
 
+    /// Returns a warning for each variable with which the operator may have meant to set a secret that the member lacks. A template
+    /// leaves a variable empty if its value is missing, and the clients' variable for a token's file has a similar name.
+    pub(super) fn missing_secret_hints(
+        &self,
+        wire: &WireSettings,
+        redis: &RedisArgs,
+    ) -> Vec<String> {
+        let has_rules = self.access.access_file.is_some();
+        let lacks_token = self.http_token() == Secret::None && !has_rules;
+        let lacks_password = redis.resp.is_some() && redis.password() == Secret::None && !has_rules;
+        let secrets: [(bool, &str, &[&str]); 3] = [
+            (lacks_token, "token", &[HTTP_TOKEN, "KV_DEMO_HTTP_TOKEN_FILE", "KV_DEMO_ACCESS_FILE"]),
+            (lacks_password, "Redis password", &[RESP_PASSWORD, "KV_DEMO_RESP_PASSWORD_FILE"]),
+            (wire.keyring.is_empty(), "gossip key", &[ENCRYPT_KEY]),
+        ];
+        let mut hints = Vec::new();
+        for (_, secret, variables) in secrets.into_iter().filter(|(is_lacking, ..)| *is_lacking) {
+            // A variable with a value would have given the secret.
+            for variable in variables.iter().filter(|it| program::variable(it).is_some()) {
+                let name = program::variable_name(variable);
+                hints.push(format!("this member has no {secret}, because {name} is empty"));
+            }
+        }
+        if lacks_token && program::variable(TOKEN_FILE.variable).is_some() {
+            let [given, meant] =
+                [TOKEN_FILE.variable, "KV_DEMO_HTTP_TOKEN_FILE"].map(program::variable_name);
+            hints.push(format!(
+                "this member has no token, because only clients read {given}: set {meant} to give the member one"
+            ));
+        }
+        hints
+    }
+
     /// Checks that the files of the token and the password can be read. The refusal of an incomplete start repeats the command
     /// line, and the name of a missing file may be the secret itself.
-    pub(super) fn check_secret_files(&self, redis: &RedisArgs) -> Result<(), SecretFileError> {
+    pub(super) fn check_secret_files(&self, redis: &RedisArgs) -> Result<(), UnusableSecret> {
         let files = [
             ("--http-token-file", &self.http_token_file),
             ("--resp-password-file", &redis.resp_password_file),
@@ -177,7 +213,7 @@ impl ServerArgs {
             if let Err(error) =
                 path.iter().try_for_each(|path| Secret::File(path.clone()).text().map(drop))
             {
-                return Err(SecretFileError { flag, error });
+                return Err(UnusableSecret(format!("{flag}: {error}")));
             }
         }
         Ok(())
@@ -198,19 +234,12 @@ impl ServerArgs {
 )]
 pub(crate) struct MissingToken;
 
-#[derive(Debug, thiserror::Error)]
-#[error("{flag}: {error}")]
-pub(crate) struct SecretFileError {
-    flag: &'static str,
-    error: kv_config::secret::SecretError,
-}
-
 #[derive(Debug, Args)]
 pub(super) struct RedisArgs {
     /// Address on which to serve Redis clients, such as 127.0.0.1:6379
     #[arg(long, value_name = "IP:PORT", value_parser = values::resp_addr)]
     pub(super) resp: Option<SocketAddr>,
-    /// With --resp: file whose first line is the password. The variable KV_DEMO_RESP_PASSWORD may hold the
+    /// With --resp: file with the password. The variable KV_DEMO_RESP_PASSWORD may hold the
     /// password instead
     #[arg(long, value_name = "FILE")]
     resp_password_file: Option<PathBuf>,

@@ -6,6 +6,8 @@ use clap::Args;
 use kv_common::tls::{HttpTls, TlsFiles};
 use rumormill_lock::Tls;
 
+use super::secret_error::UnusableSecret;
+
 #[derive(Clone, Debug, Args)]
 pub(crate) struct HttpTlsArgs {
     /// File with the certificate chain of the HTTP port, in PEM. Only TLS connections (https://) are then accepted. A
@@ -27,16 +29,18 @@ impl HttpTlsArgs {
     }
 
     /// Loads the files. Returns `None` if the port has no TLS.
-    pub(crate) fn open(&self) -> Result<Option<HttpTls>, String> {
+    pub(crate) fn open(&self) -> Result<Option<HttpTls>, UnusableSecret> {
         let Some(files) = self.files() else { return Ok(None) };
-        let tls = HttpTls::new(files).map_err(|error| blame_certificate(&error))?;
+        let tls = HttpTls::new(files).map_err(|error| blame(CERTIFICATE_FLAGS, &error))?;
         let Some(path) = self.http_tls_client_ca.clone() else { return Ok(Some(tls)) };
-        tls.with_client_ca(path).map(Some).map_err(|error| format!("--http-tls-client-ca: {error}"))
+        tls.with_client_ca(path).map(Some).map_err(|error| blame("--http-tls-client-ca", &error))
     }
 }
 
-fn blame_certificate(error: &dyn std::error::Error) -> String {
-    format!("--http-tls-cert and --http-tls-key: {error}")
+const CERTIFICATE_FLAGS: &str = "--http-tls-cert and --http-tls-key";
+
+fn blame(flags: &str, error: &dyn std::error::Error) -> UnusableSecret {
+    UnusableSecret(format!("{flags}: {error}"))
 }
 
 #[derive(Clone, Debug, Args)]
@@ -52,17 +56,15 @@ pub(crate) struct CellTlsArgs {
 
 impl CellTlsArgs {
     /// Loads the files. The certificate of the node's `own` port is its client certificate.
-    pub(crate) fn open(&self, own: &HttpTlsArgs) -> Result<Tls, String> {
+    pub(crate) fn open(&self, own: &HttpTlsArgs) -> Result<Tls, UnusableSecret> {
         let mut tls = Tls::default();
         if let Some(path) = &self.ca_file {
-            tls = tls.with_ca_file(path).map_err(|error| format!("--ca-file: {error}"))?;
+            tls = tls.with_ca_file(path).map_err(|error| blame("--ca-file", &error))?;
         }
         if let Some(name) = &self.tls_server_name {
-            tls = tls
-                .with_server_name(name)
-                .map_err(|error| format!("--tls-server-name: {error}"))?;
+            tls = tls.with_server_name(name).map_err(|error| blame("--tls-server-name", &error))?;
         }
         let Some(TlsFiles { cert, key }) = own.files() else { return Ok(tls) };
-        tls.with_client_certificate(cert, key).map_err(|error| blame_certificate(&error))
+        tls.with_client_certificate(cert, key).map_err(|error| blame(CERTIFICATE_FLAGS, &error))
     }
 }

@@ -2,7 +2,7 @@
 
 use kv_config::names::nearest;
 use kv_config::{HTTP_TOKEN, RESP_PASSWORD};
-use kv_terminal::program::{PREFERRED_PREFIX, VARIABLE_PREFIX};
+use kv_terminal::program::{ENCRYPT_KEY, PREFERRED_PREFIX, VARIABLE_PREFIX};
 use kv_terminal::text_file::unquoted;
 
 use super::client::{self, ADDR};
@@ -11,7 +11,7 @@ use super::setting_name::variable_name;
 use super::{help, import};
 
 /// Variables that hold a secret. They have no flag, because every user of a machine can see command lines.
-pub(super) const SECRETS: [&str; 3] = [HTTP_TOKEN, RESP_PASSWORD, import::PASSWORD];
+pub(super) const SECRETS: [&str; 4] = [ENCRYPT_KEY, HTTP_TOKEN, RESP_PASSWORD, import::PASSWORD];
 
 /// The variable that the runtimes read themselves, in any program.
 const UDP_OFFLOAD: &str = "RUMORMILL_UDP_OFFLOAD";

@@ -123,13 +123,27 @@ fn a_page_neither_stores_nor_reads_by_dns_rebinding() {
         "PUT /v1/agent/service/deregister/web",
         "PUT /v1/kv/k",
         "POST /leave",
+        "GET /status",
     ] {
         assert_eq!(ask(line, page, ""), "403", "{line}");
     }
     assert_eq!(node.get("/get?key=k"), (200, "v".to_owned()));
-    assert!(node.get("/status").1.contains("\"key\":\"k\""));
-    let status = ask_by_name(node.http, "evil.example", "GET /status", page, "");
-    assert!(status.starts_with("HTTP/1.1 200") && !status.contains("\"key\""), "{status}");
+}
+
+#[test]
+fn a_node_on_loopback_shows_other_names_and_sites_only_its_probes() {
+    let dir = Dir::new("other-sites");
+    let node = Node::start(&dir, "a", &["--insecure", "loopback"]);
+    let script = "sec-fetch-site: cross-site\r\n";
+    for (method, path) in kv_node::node::http_routes() {
+        let line = format!("{} {}", method.replace('*', "GET"), path.replace('*', "k"));
+        let is_probe = ["/healthz", "/readyz"].contains(&path);
+        let by_name = ask_by_name(node.http, "evil.example", &line, "", "");
+        assert_eq!(by_name.starts_with("HTTP/1.1 403"), !is_probe, "{line}: {by_name}");
+        let by_script = ask(node.http, &line, script, "");
+        assert_eq!(by_script.starts_with("HTTP/1.1 403"), !is_probe && path != "/", "{line}");
+        assert!(by_script.contains("cross-origin-resource-policy: same-origin"), "{by_script}");
+    }
 }
 
 #[test]

@@ -28,9 +28,11 @@ fn a_file_that_receives_a_secret_becomes_private() {
     assert!(binary().arg("keygen").stdout(public_file(&keys)).status().unwrap().success());
     let mut create = binary();
     create.args(["token", "create", "shop", "--metrics"]);
-    create.stdout(public_file(&entry)).stderr(public_file(&token));
+    let mut access_file = public_file(&entry);
+    std::io::Write::write_all(&mut access_file, b"# The tokens of the shop.\n").unwrap();
+    create.stdout(access_file).stderr(public_file(&token));
     assert!(create.status().unwrap().success());
-    // The entry has only the token's hash, and the server may run as another user.
+    // The entry has only the token's hash, and a server may be reading the access file as another user.
     assert_eq!([mode(&keys), mode(&token), mode(&entry)], [0o600, 0o600, 0o644]);
 }
 

@@ -35,6 +35,22 @@ pub const fn needs_escape(character: char) -> bool {
         | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
+/// Quotes text for a command that we print, so that a shell takes the text as one word.
+#[must_use]
+pub fn shell_word(text: &str) -> Cow<'_, str> {
+    let is_plain = |it: char| it.is_alphanumeric() || "-_.:/@%+,".contains(it);
+    if !text.is_empty() && text.chars().all(is_plain) {
+        return Cow::Borrowed(text);
+    }
+    Cow::Owned(format!("'{}'", text.replace('\'', r"'\''")))
+}
+
+/// Like [`shell_word`], for the last argument of a command. After `--`, text that begins with a dash is not mistaken for a flag.
+#[must_use]
+pub fn shell_operand(text: &str) -> String {
+    format!("{}{}", if text.starts_with('-') { "-- " } else { "" }, shell_word(text))
+}
+
 /// Replaces the password of each URL in a message by `…`, because messages end up in logs.
 ///
 /// The URL may be invalid, and its password may contain any character but a space. So everything between the first
@@ -54,6 +70,19 @@ pub fn hide_passwords(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[cfg(unix)]
+    #[test]
+    fn a_shell_takes_quoted_text_as_one_word() {
+        for text in
+            ["web", "", "a b", "a;b", "it's", "$(id) `id`", "~", "*", "#", "a\nb", "\\", "München"]
+        {
+            let line = format!("printf '<%s>' {}", shell_word(text));
+            let output = std::process::Command::new("sh").args(["-c", &line]).output().unwrap();
+            assert_eq!(String::from_utf8(output.stdout).unwrap(), format!("<{text}>"));
+        }
+        assert_eq!([shell_operand("web"), shell_operand("-a b")], ["web", "-- '-a b'"]);
+    }
 
     #[test]
     fn only_passwords_are_hidden() {

@@ -9,11 +9,12 @@
 //! | [`descriptor`] | paths that stand for an open file descriptor |
 //! | [`directory`] | durable changes of directories |
 //! | [`duration`] | durations in Go's format |
-//! | [`escape`] | escaping of untrusted text |
+//! | [`escape`] | escaping of untrusted text, for a terminal or a shell |
 //! | [`file_limit`] | limit of open files, and so of connections |
 //! | [`fnv`] | a short hash that is the same on every node |
 //! | [`owner`] | owners of files to which the access is denied |
 //! | [`password`] | passwords and tokens |
+//! | [`private_file`] | the mode of files with secrets or data |
 //! | [`refusal_code`] | codes of HTTP errors |
 
 pub mod cell_tags;
@@ -25,4 +26,5 @@ pub mod file_limit;
 pub mod fnv;
 pub mod owner;
 pub mod password;
+pub mod private_file;
 pub mod refusal_code;

@@ -12,6 +12,7 @@ pub use kv_basics::password::{CONSUL_TOKEN, Password, fits_header, request_secre
 use tokio::time::Instant;
 
 use crate::http_error::HttpError;
+use crate::local_user::UserRefusal;
 use crate::throttle::Throttle;
 
 /// Time within which a client must authenticate at a port with a password. No request or command extends it.
@@ -95,6 +96,29 @@ pub fn is_forwarded_from_afar(headers: &HeaderMap) -> bool {
 const fn is_loopback(ip: IpAddr) -> bool {
     ip.to_canonical().is_loopback()
 }
+
+/// Refuses a client without a token if the port does not admit that client's user. Monitoring may run as any user.
+///
+/// # Errors
+///
+/// The text for the client.
+pub fn check_user(head: &Parts) -> Result<(), &'static str> {
+    match head.extensions.get::<UserRefusal>() {
+        Some(refusal) if head.uri.path() != "/metrics" => {
+            refusal.log(client_addr(head));
+            Err(refusal.text())
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Error for a request without a token that is not [asked by address](is_asked_by_address).
+pub const ASK_BY_ADDRESS: &str =
+    "ask for this member by its address or as localhost, or start it with a token and send that";
+
+/// Error for a request without a token that [is cross-site](is_cross_site).
+pub const OTHER_SITE_ASKS: &str =
+    "a page of another site asks: open the address by hand, or use a program";
 
 /// Responds with status 401, which makes a browser ask for the token. The user name is ignored.
 pub fn ask_for_token(why: impl Into<String>) -> Response {

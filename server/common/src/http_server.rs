@@ -12,13 +12,13 @@ mod consul_token;
 mod half_close;
 mod handshake;
 pub mod key_routes;
+mod listener;
 pub mod member_routes;
 
 use core::any::Any;
 use core::convert::Infallible;
 use core::pin::{Pin, pin};
 use core::time::Duration;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -26,17 +26,16 @@ use axum::Router;
 use axum::body::HttpBody as _;
 use axum::extract::ConnectInfo;
 use axum::http::request::Parts;
-use axum::http::{HeaderValue, Method, Request, StatusCode, header};
+use axum::http::{HeaderName, HeaderValue, Method, Request, StatusCode, header};
 use axum::middleware::from_fn_with_state;
 use axum::response::IntoResponse as _;
-use axum::serve::{Listener, ListenerExt as _};
+use axum::serve::Listener;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
@@ -45,6 +44,7 @@ pub use self::client_certificate::PortTokens;
 use self::half_close::WatchedStream;
 pub use self::handshake::KeySource;
 use self::handshake::{Encryption, Security};
+pub use self::listener::{ClientListener, Origin};
 use crate::connection_limit::{ConnectionLimiter, ConnectionSlot};
 use crate::guard::{OVER_TLS, PASSWORD_TIMEOUT};
 use crate::http_error::HttpError;
@@ -62,6 +62,8 @@ const REFUSALS_MAX: usize = 16;
 /// Maximum time for refusing a client.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
 
+const RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resource-policy");
+
 /// A boxed future.
 type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -72,14 +74,14 @@ impl<S: Any + AsyncRead + AsyncWrite + Send + Unpin> AnyStream for S {}
 
 /// A listener of any type.
 trait AnyListener: Send {
-    fn next(&mut self) -> Pending<'_, (Box<dyn AnyStream>, SocketAddr)>;
+    fn next(&mut self) -> Pending<'_, (Box<dyn AnyStream>, Origin)>;
 }
 
-impl<L: Listener<Addr = SocketAddr>> AnyListener for L {
-    fn next(&mut self) -> Pending<'_, (Box<dyn AnyStream>, SocketAddr)> {
+impl<L: Listener<Addr: Into<Origin>>> AnyListener for L {
+    fn next(&mut self) -> Pending<'_, (Box<dyn AnyStream>, Origin)> {
         Box::pin(async {
             let (stream, from) = self.accept().await;
-            (Box::new(stream) as Box<dyn AnyStream>, from)
+            (Box::new(stream) as Box<dyn AnyStream>, from.into())
         })
     }
 }
@@ -120,27 +122,13 @@ pub fn reject_client(head: &Parts) {
     }
 }
 
-/// Converts a bound listener for [`serve`]. Must be called in the runtime of the server.
-///
-/// # Errors
-///
-/// I/O errors of the system.
-pub fn to_async(
-    listener: std::net::TcpListener,
-) -> std::io::Result<impl Listener<Addr = SocketAddr>> {
-    listener.set_nonblocking(true)?;
-    // Responses are sent at once, without waiting for more data to fill a packet.
-    let without_delay = |stream: &mut TcpStream| drop(stream.set_nodelay(true));
-    Ok(TcpListener::from_std(listener)?.tap_io(without_delay))
-}
-
 /// Serves `routes` until `closing` completes, and then finishes requests in progress. Routes get
 /// the client's address by `ConnectInfo<SocketAddr>`.
 ///
 /// With `tls`, only TLS connections are served. If `limits` has room for strangers, then `routes` must call
 /// [`accept_client`].
 pub fn serve(
-    listener: impl Listener<Addr = SocketAddr>,
+    listener: impl Listener<Addr: Into<Origin>>,
     tls: Option<HttpTls>,
     tokens: PortTokens,
     limits: PortLimits,
@@ -157,7 +145,7 @@ pub fn serve(
 /// Like [`serve`] without TLS, but a client that has one of `keys` may encrypt its connection with a
 /// [`NoiseStream`](crate::noise::NoiseStream). The routes and the limits treat such a client like any other.
 pub fn serve_with_noise(
-    listener: impl Listener<Addr = SocketAddr>,
+    listener: impl Listener<Addr: Into<Origin>>,
     keys: KeySource,
     limits: PortLimits,
     routes: Router,
@@ -185,7 +173,7 @@ async fn serve_any(
             () = &mut closing => break,
         };
         let encryption = encryption.clone();
-        if let Some(slot) = limiter.admit(from.ip()) {
+        if let Some(slot) = limiter.admit(from.addr.ip()) {
             let (routes, shutdown) = (routes.clone(), shutdown.clone());
             tokio::spawn(async move {
                 let served = serve_client(stream, &encryption, from, routes, &slot, shutdown);
@@ -227,7 +215,7 @@ async fn login_timeout(slot: &ConnectionSlot) {
 async fn serve_client(
     stream: Box<dyn AnyStream>,
     encryption: &Encryption,
-    from: SocketAddr,
+    from: Origin,
     routes: Router,
     slot: &Arc<ConnectionSlot>,
     shutdown: watch::Receiver<()>,
@@ -253,7 +241,7 @@ async fn serve_client(
 async fn serve_requests(
     stream: &mut Box<dyn AnyStream>,
     security: Security,
-    from: SocketAddr,
+    from: Origin,
     routes: Router,
     slot: &Arc<ConnectionSlot>,
     mut shutdown: watch::Receiver<()>,
@@ -262,7 +250,11 @@ async fn serve_requests(
     let response = service_fn(|request: Request<Incoming>| {
         let (active, is_head) = (slot.begin_request(), request.method() == Method::HEAD);
         let (mut request, error) = MeasuredBody::of(request, slot);
-        request.extensions_mut().insert(ConnectInfo(from));
+        request.extensions_mut().insert(ConnectInfo(from.addr));
+        // Whoever has the gossip key is a member, and so is trusted under any user.
+        if let Some(refusal) = from.refusal.filter(|_| security != Security::Noise) {
+            request.extensions_mut().insert(refusal);
+        }
         request.extensions_mut().insert(Arc::clone(slot));
         consul_token::normalize(&mut request);
         if is_head {
@@ -271,7 +263,7 @@ async fn serve_requests(
             request.extensions_mut().insert(HeadRequest);
         }
         match security {
-            Security::Plain => request.headers_mut().remove(OVER_TLS),
+            Security::Plain | Security::Noise => request.headers_mut().remove(OVER_TLS),
             _ => request.headers_mut().insert(OVER_TLS, HeaderValue::from_static("1")),
         };
         request.extensions_mut().insert(security);
@@ -279,6 +271,8 @@ async fn serve_requests(
         async move {
             let response = response.await?;
             let mut response = error.get().map_or(response, |error| error.into_response());
+            // Another site's page must not load a value as a script or an image, even with a token that the browser remembers.
+            response.headers_mut().insert(RESOURCE_POLICY, HeaderValue::from_static("same-origin"));
             if slot.is_stranger() {
                 response
                     .headers_mut()

@@ -6,6 +6,7 @@
 //! | [`blocking`] | blocking queries |
 //! | [`access`] | named tokens with rules, and the audit log |
 //! | [`guard`] | passwords, tokens, and protection from foreign web pages |
+//! | [`local_user`] | the users of this machine who may use a port without a secret |
 //! | [`socket`] | options of TCP sockets: backlog, keepalive, timeouts; lingering close |
 //! | [`client_memory`] | limit of the memory for all clients |
 //! | [`page`], [`metrics`] | the status page; metrics for Prometheus |
@@ -36,6 +37,7 @@ pub mod forward;
 pub mod guard;
 pub mod http_error;
 pub mod http_server;
+pub mod local_user;
 pub mod log_output;
 mod measured_io;
 pub mod metrics;

@@ -22,7 +22,7 @@ pub enum Insecure {
     Http,
     /// Answer the DNS queries of other hosts
     Dns,
-    /// Admit clients on this machine without the secret that the member asks of others
+    /// Admit the clients of every user of this machine without a secret
     Loopback,
     /// Forward requests in clear to an address in a node's `--cell` that refuses the gossip key
     Cell,

@@ -28,7 +28,7 @@ pub fn lines(addr: SocketAddr, wire: &WireSettings, command: &str) -> Vec<String
             "other machines cannot reach this loopback address: to let them join, start again with --bind 0.0.0.0{key}"
         ));
     } else if has_key {
-        lines.push("copy the key file to the other machine first".to_owned());
+        lines.push("copy the gossip key to the other machine first".to_owned());
     }
     lines
 }
@@ -40,17 +40,6 @@ pub fn describe_plaintext(wire: &WireSettings) -> Option<&'static str> {
         (true, true) => None,
         (true, false) => Some("is not encrypted, because --verify-outgoing is off"),
         (false, _) => Some("is not encrypted (see --encrypt-key-file)"),
-    }
-}
-
-/// Quotes a value for a shell.
-#[must_use]
-pub fn quoted(value: &str) -> String {
-    let is_plain = |c: char| c.is_alphanumeric() || "-_.:/@%+,".contains(c);
-    if value.chars().all(is_plain) {
-        value.to_owned()
-    } else {
-        format!("'{}'", value.replace('\'', r"'\''"))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Expands the `~` at the start of a path that a user has given.
+//! Expands the `~` at the start of a path that a user has given, and finds a secret among the credentials of a systemd unit.
 //!
 //! A shell expands `~` only at the start of a word: not in `--data-dir=~/data`, not after `file:`, and not in a unit or a
 //! configuration file. Taken literally, such a path would name another directory in each working directory. So each path goes
@@ -73,6 +73,39 @@ pub fn expand_in(folder: &Path, path: &Path) -> Result<PathBuf, PathError> {
     Ok(expanded)
 }
 
+/// Expands the path that a user has given to the flag `long`, with [`find_secret`] or [`expand_in`].
+///
+/// # Errors
+///
+/// [`PathError`]
+pub fn expand_flag(long: &str, folder: &Path, path: &Path) -> Result<PathBuf, PathError> {
+    // An access file is not listed, because a member must reload that file, and a credential never changes.
+    let endings = ["encrypt-key-file", "http-token-file", "password-file", "tls-key"];
+    let is_secret = endings.into_iter().any(|ending| long.ends_with(ending));
+    if is_secret { find_secret(folder, path) } else { expand_in(folder, path) }
+}
+
+/// Like [`expand_in`], for the file of a secret. If this process cannot read the file, a relative path falls back to the credential
+/// of that name. Only root may read the secrets in `/etc`, and systemd hands a unit's user copies of them.
+///
+/// # Errors
+///
+/// [`PathError`]
+pub fn find_secret(folder: &Path, path: &Path) -> Result<PathBuf, PathError> {
+    let expanded = expand_in(folder, path)?;
+    // Opening a named pipe would wait for its writer, and would use the secret up.
+    let is_usable = || {
+        fs::metadata(&expanded).is_ok_and(|it| !it.is_file() || fs::File::open(&expanded).is_ok())
+    };
+    Ok(credential(path).filter(|_| !is_usable()).unwrap_or(expanded))
+}
+
+/// Returns the path of the credential `name`, if systemd has passed one to this process.
+pub(crate) fn credential(name: &Path) -> Option<PathBuf> {
+    let folder = std::env::var_os("CREDENTIALS_DIRECTORY").filter(|_| name.is_relative())?;
+    Some(Path::new(&folder).join(name)).filter(|path| path.exists())
+}
+
 #[cfg(unix)]
 fn home_of(user: &str) -> Option<PathBuf> {
     Some(nix::unistd::User::from_name(user).ok()??.dir)
@@ -88,7 +121,7 @@ fn has_data(path: &Path) -> bool {
     fs::read_dir(path).map_or_else(|_| path.exists(), |mut entries| entries.next().is_some())
 }
 
-/// Makes each argument of the type `PathBuf` [expand] its value, in the command and in all its subcommands.
+/// Makes each argument of the type `PathBuf` [expand](expand_flag) its value, in the command and in all its subcommands.
 #[must_use]
 pub fn expand_arguments(command: Command) -> Command {
     let expanding = |argument: Arg| {
@@ -110,7 +143,8 @@ impl TypedValueParser for ExpandingParser {
         argument: Option<&Arg>,
         value: &OsStr,
     ) -> Result<PathBuf, clap::Error> {
-        Ok(expand(&PathBufValueParser::new().parse_ref(command, argument, value)?)?)
+        let path = PathBufValueParser::new().parse_ref(command, argument, value)?;
+        Ok(expand_flag(argument.and_then(Arg::get_long).unwrap_or_default(), Path::new(""), &path)?)
     }
 }
 

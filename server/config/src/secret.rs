@@ -10,8 +10,8 @@ use zeroize::Zeroizing;
 
 use kv_terminal::text_file::{self, TextError};
 
-/// Maximum size of a password file, in bytes.
-const FILE_LEN_MAX: u64 = 4 << 10;
+/// Maximum size of a file with a secret, in bytes. It leaves room for plenty of comments.
+pub(crate) const FILE_LEN_MAX: u64 = 64 << 10;
 
 /// Source of a password.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -19,9 +19,9 @@ pub enum Secret {
     /// No password: only clients on this host are accepted.
     #[default]
     None,
-    /// The first line of a file.
+    /// A file with the password.
     File(PathBuf),
-    /// The password itself.
+    /// The value of a variable, which follows the same rules as a file.
     Text(Zeroizing<String>),
 }
 
@@ -49,9 +49,21 @@ pub enum SecretError {
         /// Error of reading the file.
         error: TextError,
     },
-    /// The password is empty.
-    #[error("the password is empty: write one line into its file or variable")]
+    /// The text has only comments and empty lines.
+    #[error(
+        "there is no secret, because empty lines and lines that begin with # are skipped: add the secret on a line of its own"
+    )]
     Empty,
+    /// This line, counted from 1, is a second candidate for the secret.
+    #[error(
+        "line {0} could be a second secret: keep only one line with the secret, and begin all other lines with #"
+    )]
+    SecondLine(usize),
+    /// This line, counted from 1, has a `#` after a blank.
+    #[error(
+        "line {0} may end with a comment: put the comment on a line of its own, or choose a secret without a blank before #"
+    )]
+    TrailingComment(usize),
     /// The token contains characters that cannot be sent in an HTTP header.
     #[error(
         "use ASCII letters, digits and signs without blanks, such as `openssl rand -hex 32` prints"
@@ -63,7 +75,9 @@ pub enum SecretError {
 /// or empty.
 #[must_use]
 pub fn in_environment(variable: &str) -> Option<Zeroizing<String>> {
-    let text = Zeroizing::new(kv_terminal::program::variable(variable)?.into_string().ok()?);
+    // A value that is not UTF-8 must not count as unset, which would leave a port without its secret.
+    let text =
+        Zeroizing::new(kv_terminal::program::variable(variable)?.to_string_lossy().into_owned());
     let text = text_file::unquoted(&text);
     (!text.is_empty()).then(|| Zeroizing::new(text.to_owned()))
 }
@@ -83,8 +97,8 @@ impl Secret {
         Ok(text.map(|text| Password::new(text.as_bytes())))
     }
 
-    /// Reads the first line, without the blanks that editors and templates leave around it. `None` if there
-    /// is no password.
+    /// Reads the password. As in a key file, comments, empty lines and the blanks around a line are skipped. `None` if there is no
+    /// password.
     pub fn text(&self) -> Result<Option<Zeroizing<String>>, SecretError> {
         let text = match self {
             Self::None => return Ok(None),
@@ -100,9 +114,15 @@ impl Secret {
                 Zeroizing::new(text.map_err(error)?)
             }
         };
-        let line = text.lines().next().unwrap_or_default().trim();
-        if line.is_empty() {
-            return Err(SecretError::Empty);
+        let lines = (1..).zip(text.lines().map(str::trim));
+        let mut lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
+        let (number, line) = lines.next().ok_or(SecretError::Empty)?;
+        if let Some((second, _)) = lines.next() {
+            return Err(SecretError::SecondLine(second));
+        }
+        // A `#` within a password is common, but after a blank it may as well begin a comment.
+        if line.split_whitespace().any(|word| word.starts_with('#')) {
+            return Err(SecretError::TrailingComment(number));
         }
         Ok(Some(Zeroizing::new(line.to_owned())))
     }
@@ -125,35 +145,12 @@ pub fn no_such_file(path: &Path) -> String {
     }
 }
 
-/// Gives the mode 600 to the regular file, if any, to which a stream is redirected. Call this before printing a secret.
-///
-/// A shell creates the file of `kv-demo keygen > keys` under its umask, which usually lets every user read the file.
-/// A failure only prints a warning, because some file systems have no modes.
-#[cfg(unix)]
-pub fn make_private(stream: impl std::os::fd::AsFd) {
-    use std::os::unix::fs::PermissionsExt as _;
-
-    // A closed stream makes the write fail, which the caller reports.
-    let Ok(file) = stream.as_fd().try_clone_to_owned().map(std::fs::File::from) else { return };
-    if file.metadata().is_ok_and(|metadata| metadata.is_file())
-        && let Err(error) = file.set_permissions(std::fs::Permissions::from_mode(0o600))
-    {
-        kv_terminal::terminal::tell(format!(
-            "kv-demo: other users may be able to read the secret, because its file cannot get the mode 600 ({error})"
-        ));
-    }
-}
-
-/// Does nothing, because this system has no file modes.
-#[cfg(not(unix))]
-pub fn make_private<S>(_stream: S) {}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn a_password_is_the_first_line_of_its_file() {
+    fn a_password_is_the_one_line_of_its_file() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("password");
         std::fs::write(&path, "s3cret\n").unwrap();
@@ -168,6 +165,8 @@ mod tests {
             let refused = Secret::File(path.clone()).read_token();
             assert!(matches!(refused, Err(SecretError::Unspeakable)), "{odd}");
         }
+        std::fs::write(&path, "# a comment\n\nmy s3#cret\n").unwrap();
+        assert!(Secret::File(path.clone()).read().unwrap().unwrap().matches(b"my s3#cret"));
         std::fs::write(&path, "\n").unwrap();
         assert!(matches!(Secret::File(path.clone()).read(), Err(SecretError::Empty)));
         std::fs::remove_file(&path).unwrap();

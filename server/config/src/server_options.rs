@@ -33,7 +33,8 @@ pub struct ServerOptions {
     #[arg(long)]
     pub follow_paths: bool,
     /// Protections to waive, separated by commas. Without this flag, a port beyond loopback needs its
-    /// secret, and a member with a token, a password or an access file needs the secrets of all its ports. No word opens
+    /// secret, a port without a secret admits only this user and root, and a member with a token, a password or an access
+    /// file needs the secrets of all its ports. No word opens
     /// the Redis port, a server's HTTP port or the port for other datacentres to other hosts
     #[arg(long, value_name = "WORD,...", value_delimiter = ',', value_parser = InsecureParser)]
     pub insecure: Vec<Insecure>,

@@ -2,10 +2,13 @@
 
 use std::path::PathBuf;
 
+use kv_terminal::program::{ENCRYPT_KEY, variable_name};
 use rumormill::{Config, Keyring};
 use thiserror::Error;
 
 use crate::keys::{KeyFile, KeyFileError};
+use crate::paths::credential;
+use crate::secret::in_environment;
 use crate::{option_group, switch};
 
 option_group! {
@@ -27,7 +30,8 @@ option_group! {
         pub label_outgoing: Option<bool>,
         /// Encrypt all gossip with the keys in this file. The file has one key per line in base64, as `kv-demo
         /// keygen`, `serf keygen` and `consul keygen` print them, and `#` starts a comment. The first key encrypts,
-        /// and all keys decrypt. `kv-demo keys` changes the keys of a running member and rewrites this file
+        /// and all keys decrypt. `kv-demo keys` changes the keys of a running member and rewrites this file. The variable
+        /// KV_DEMO_ENCRYPT_KEY may hold the keys instead
         #[arg(long, value_name = "FILE")]
         pub encrypt_key_file: Option<PathBuf>,
         /// Whether unencrypted messages are rejected. To encrypt a running cluster, do three rolling restarts: first
@@ -91,8 +95,17 @@ impl WireOptions {
     pub fn grant(self) -> Result<(WireSettings, Option<KeyFile>, Vec<String>), WireError> {
         let (file, keyring, hints) = match &self.encrypt_key_file {
             Some(path) => {
-                let (file, keyring, hints) = KeyFile::open(path)?;
+                let (file, keyring, mut hints) = KeyFile::open(path)?;
+                if in_environment(ENCRYPT_KEY).is_some() {
+                    let variable = variable_name(ENCRYPT_KEY);
+                    hints.push(format!(
+                        "{variable} is ignored, because the key file {file} applies"
+                    ));
+                }
                 (Some(file), keyring, hints)
+            }
+            None if let Some((variable, keyring)) = KeyFile::of_variable()? => {
+                (Some(variable), keyring, Vec::new())
             }
             None if self.verify_incoming.or(self.verify_outgoing).is_some() => {
                 return Err(WireError::NothingToVerify);
@@ -124,9 +137,8 @@ impl WireOptions {
 /// drops the line of a unit that refers to the credentials' folder as `%d`, and the node would run without
 /// encryption.
 fn lent_keys() -> Option<PathBuf> {
-    let keys = PathBuf::from(std::env::var_os("CREDENTIALS_DIRECTORY")?).join("keys");
-    (keys.exists() && kv_terminal::program::variable("KV_DEMO_ENCRYPT_KEY_FILE").is_none())
-        .then_some(keys)
+    let is_declined = kv_terminal::program::variable("KV_DEMO_ENCRYPT_KEY_FILE").is_some();
+    credential("keys".as_ref()).filter(|_| !is_declined)
 }
 
 impl Default for WireSettings {
@@ -152,7 +164,7 @@ impl WireSettings {
             label: has_label.then(|| String::from_utf8_lossy(&self.label).into_owned()),
             label_incoming: has_label.then_some(self.label_incoming),
             label_outgoing: has_label.then_some(self.label_outgoing),
-            encrypt_key_file: key_file.map(|file| file.path().to_owned()),
+            encrypt_key_file: key_file.and_then(KeyFile::path).map(Into::into),
             verify_incoming: has_keys.then_some(self.verify_incoming),
             verify_outgoing: has_keys.then_some(self.verify_outgoing),
             compression: Some(self.compression),

@@ -116,11 +116,11 @@ impl Client {
         Self(self.0.with_token(token))
     }
 
-    /// Sets the bearer token to the first line of a file, which is read once.
+    /// Sets the bearer token to that in a file, which is read once. Empty lines and lines that begin with `#` are skipped.
     ///
     /// # Errors
     ///
-    /// If the file cannot be read, or if its first line is not a token.
+    /// If the file cannot be read, or if its other lines are not exactly one token.
     pub fn with_token_file(self, path: impl AsRef<Path>) -> io::Result<Self> {
         self.0.with_token_file(path).map(Self)
     }

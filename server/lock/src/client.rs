@@ -91,18 +91,23 @@ impl Client {
         Self { token: Some(token.into()), ..self }
     }
 
-    /// Sets the bearer token to the first line of a file, which is read once.
+    /// Sets the bearer token to that in a file, which is read once. Empty lines and lines that begin with `#` are skipped.
     ///
     /// # Errors
     ///
-    /// If the file cannot be read, or if its first line is not a token.
+    /// If the file cannot be read, or if its other lines are not exactly one token.
     pub fn with_token_file(self, path: impl AsRef<Path>) -> io::Result<Self> {
         let text = text_file::read(path.as_ref())?;
-        let token = text.split(|byte| *byte == b'\n').next().unwrap_or_default().trim_ascii();
-        if token.is_empty() || !token.iter().all(u8::is_ascii_graphic) {
-            let why = "the first line of a token file must be the token: ASCII letters, digits and signs without blanks";
-            return Err(io::Error::new(io::ErrorKind::InvalidData, why));
-        }
+        let lines = text.split(|byte| b"\r\n".contains(byte)).map(<[u8]>::trim_ascii);
+        let lines = Vec::from_iter(lines.filter(|line| !matches!(line, [] | [b'#', ..])));
+        let token = match lines[..] {
+            [token] if token.iter().all(u8::is_ascii_graphic) => token,
+            _ => {
+                let why = "apart from lines that begin with #, a token file must have one line with the token: ASCII letters, \
+                           digits and signs without blanks";
+                return Err(io::Error::new(io::ErrorKind::InvalidData, why));
+            }
+        };
         Ok(self.with_token(String::from_utf8_lossy(token)))
     }
 

@@ -51,12 +51,19 @@ pub fn replace(
     readers: Readers,
     write: impl FnOnce(&mut File) -> io::Result<()>,
 ) -> io::Result<()> {
+    let restrict = |file: &File| {
+        if readers == Readers::Owner {
+            make_private(file);
+        }
+    };
     if let Some(mut output) = open_standard_output(path) {
+        restrict(&output);
         return write(&mut output);
     }
     // The caller reads through its descriptor, which would still lead to the old file after a rename.
     if is_descriptor(path) && path.is_file() {
         let mut file = File::options().write(true).truncate(true).open(path)?;
+        restrict(&file);
         return write(&mut file).and_then(|()| file.sync_all());
     }
     // Replacing a pipe or a device by a file would destroy it for all programs.
@@ -78,6 +85,30 @@ pub fn replace(
     let temporary = written.map_err(|error| name_largest_fragment(error, directory))?;
     fs::rename(&temporary.path, &path)?;
     kv_basics::directory::sync_parent(&path)
+}
+
+/// Returns the file to which a stream such as standard output is redirected. `None` if the stream is closed, or the system is not
+/// Unix.
+pub fn redirected_file(
+    #[cfg(unix)] stream: impl std::os::fd::AsFd,
+    #[cfg(not(unix))] _: impl Sized,
+) -> Option<File> {
+    #[cfg(unix)]
+    return stream.as_fd().try_clone_to_owned().ok().map(File::from);
+    #[cfg(not(unix))]
+    None
+}
+
+/// Gives a regular file the mode 600. Call this before writing a secret or a backup to a file that a shell has opened.
+///
+/// A shell creates the file of `kv-demo keygen > keys` under its umask, which usually lets every user read the file.
+/// A failure only prints a warning, because some file systems have no modes.
+pub fn make_private(file: &File) {
+    if let Err(error) = kv_basics::private_file::make_private(file) {
+        crate::terminal::tell(format!(
+            "kv-demo: other users may be able to read the output, because its file cannot get the mode 600 ({error})"
+        ));
+    }
 }
 
 /// Removes the temporary files of this process. Signal handlers need this, because an exit runs no destructors.

@@ -12,6 +12,7 @@ use std::env;
 use std::ffi::OsString;
 use std::io::{self, Write};
 use std::path::Path;
+use std::process::Command;
 use std::sync::OnceLock;
 
 use crate::text_file::unquoted;
@@ -25,6 +26,16 @@ const LINK: &str = "rumormill";
 pub const VARIABLE_PREFIX: &str = "KV_DEMO_";
 /// Prefix that can replace [`VARIABLE_PREFIX`], and takes precedence over it.
 pub const PREFERRED_PREFIX: &str = "RUMORMILL_";
+
+/// The variable that may hold the gossip keys.
+pub const ENCRYPT_KEY: &str = "KV_DEMO_ENCRYPT_KEY";
+
+/// Keeps a child process from inheriting [`ENCRYPT_KEY`], because whoever has a gossip key can join the cluster.
+pub fn withhold_keys(command: &mut Command) -> &mut Command {
+    command
+        .env_remove(ENCRYPT_KEY)
+        .env_remove(ENCRYPT_KEY.replace(VARIABLE_PREFIX, PREFERRED_PREFIX))
+}
 
 /// Names of the program's commands. Set only if the program was started as [`LINK`].
 static COMMANDS: OnceLock<Vec<String>> = OnceLock::new();

@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 
 use super::OperateError;
 use crate::client::NodeClient;
-use crate::connection::is_this_machine;
+use crate::connection::{is_this_machine, uses_tls};
 use crate::members::MembersFormat;
 
 /// Maximum length of keys read from standard input, in bytes.
@@ -23,6 +23,8 @@ const INPUT_LEN_MAX: u64 = 64 << 10;
 #[derive(Debug)]
 pub struct KeyClient {
     client: NodeClient,
+    /// Whether nobody on the network can read the requests.
+    is_private: bool,
     /// The keys for the proof. A client with a token needs none.
     known: Vec<Key>,
     format: MembersFormat,
@@ -31,7 +33,7 @@ pub struct KeyClient {
 #[expect(clippy::missing_errors_doc, reason = "the variants of `OperateError` describe the errors")]
 impl KeyClient {
     /// Creates a client that takes the keys for its proof from `key_file`. Without that file, it takes them from the
-    /// member's own files, if the member is on this machine and this user may read them.
+    /// variable, and from the member's own files, if the member is on this machine and this user may read them.
     pub fn new(
         addr: &SeedAddr,
         key_file: Option<&Path>,
@@ -40,12 +42,17 @@ impl KeyClient {
         let client = NodeClient::new(addr.clone());
         let rings = match key_file {
             Some(file) => vec![KeyFile::open(file)?.1],
-            None if is_this_machine(&addr.host) => read_own_files(&client),
-            // A server on another machine must not choose the files that this command reads.
-            None => Vec::new(),
+            None => {
+                let mut rings = Vec::from_iter(KeyFile::of_variable()?.map(|(_, ring)| ring));
+                // A server on another machine must not choose the files that this command reads.
+                if is_this_machine(&addr.host) {
+                    rings.extend(read_own_files(&client));
+                }
+                rings
+            }
         };
         let known = rings.iter().flat_map(Keyring::keys).cloned().collect();
-        Ok(Self { client, known, format })
+        Ok(Self { client, is_private: is_this_machine(&addr.host) || uses_tls(), known, format })
     }
 
     /// Installs the keys from a file, or from standard input for `-`. Keys before a failing one stay installed.
@@ -62,10 +69,13 @@ impl KeyClient {
         out: &mut impl Write,
     ) -> Result<(), OperateError> {
         let (step, what, fingerprint, body) = match change {
+            KeyChange::Install(_) if !self.is_private => return Err(OperateError::KeyInClear),
             KeyChange::Install(key) => ("install", "installed", None, keys::to_text(key)),
             KeyChange::Use(key) => ("use", "primary", Some(key), Zeroizing::default()),
             KeyChange::Remove(key) => ("remove", "removed", Some(key), Zeroizing::default()),
         };
+        // The user may have pasted the key in place of its fingerprint.
+        fingerprint.map(|text| keys::parse_fingerprint(text)).transpose()?;
         let mut query = Vec::from_iter(fingerprint.map(|key| ("key", key.as_str())));
         query.extend(is_forced.then_some(("force", "true")));
         let proof = change.prove(is_forced, &self.known);
@@ -98,7 +108,7 @@ fn read_input() -> Result<Keyring, KeyFileError> {
     let read = io::stdin().lock().take(INPUT_LEN_MAX).read_to_end(&mut bytes);
     read.map_err(|reason| KeyFileError::Unreadable { path: path(), reason })?;
     let text = text_file::decode(core::mem::take(&mut *bytes));
-    let text = text.map_err(|reason| KeyFileError::NoText { path: path(), reason })?;
+    let text = text.map_err(|reason| KeyFileError::of_text(&path(), reason))?;
     let wrong = |(line, reason)| KeyFileError::Text { path: path(), line, reason };
     keys::parse(&Zeroizing::new(text)).map_err(wrong)
 }

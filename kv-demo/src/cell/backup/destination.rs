@@ -28,6 +28,7 @@ pub(super) fn save(
         write(&mut out).and_then(|()| out.flush())
     };
     if is_standard_stream(path) {
+        output_file::redirected_file(io::stdout()).inspect(output_file::make_private);
         return write_buffered(&mut io::stdout().lock()).map_err(BackupError::Incomplete);
     }
     output_file::replace(path, Readers::Owner, |file| write_buffered(file))

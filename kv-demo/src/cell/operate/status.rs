@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use kv_common::escape::shell_operand;
 use kv_terminal::table::{Column, Sheet, width};
 use kv_terminal::terminal::{escape, escape_json};
 use rumormill_coord::cell::Health;
@@ -155,7 +156,7 @@ fn describe_quorum(servers: &[Server], has_leader: bool) -> String {
             lines.push(format!("{} takes the place of {name} soon", escape(&new.name)));
         }
         (Some(name), None) if has_leader => lines.push(format!(
-            "if {name} is gone for good: start a new server, or `kv-demo cell remove {name}`"
+            "if {name} is gone for good: start a new server, or `kv-demo cell remove {}`", shell_operand(&name)
         )),
         // Servers with full or stalled disks come back.
         _ if !has_leader && !awaits_disk => lines.push(

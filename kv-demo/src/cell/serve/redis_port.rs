@@ -38,7 +38,8 @@ impl BoundRedisPort {
             })
         });
         let sentinel = sentinel.transpose()?.map(|(listener, _)| listener);
-        let options = RedisOptions { password, tls, sentinel, access: setup.access.clone() };
+        let (local_users, access) = (setup.local_users(), setup.access.clone());
+        let options = RedisOptions { password, local_users, tls, sentinel, access };
         Ok(Self { listener, addr, options })
     }
 

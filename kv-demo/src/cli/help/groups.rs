@@ -13,7 +13,7 @@ pub(in crate::cli) const FLAG_GROUPS: [(&str, &str); 14] = [
         "bind advertise join dns-server tag datacenter zone follow-paths profile label compression forward-foreign",
     ),
     ("Failure detection", "probe indirect suspicion membership"),
-    ("Gossip encryption", "encrypt verify insecure"),
+    ("Gossip encryption", "encrypt verify accept-key insecure"),
     ("Storage", "data-dir in-memory dev fsync tombstone"),
     ("Raft and elections", "election expect moved-store peers session"),
     ("HTTP API and access control", "http require-token access audit"),

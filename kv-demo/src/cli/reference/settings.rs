@@ -38,6 +38,7 @@ In every table, `tags`, `neighbors` and `preset` are other names of `tag`, `neig
 
 /// Descriptions of [`SECRETS`], in the same order.
 const SECRET_TEXTS: [&str; SECRETS.len()] = [
+    "The gossip keys of a node, a server or a chat, in the format of a key file. `--encrypt-key-file` overrides this variable.",
     "The token of the HTTP API. Nodes and servers require this token, and client commands send it.",
     "The password of the Redis port. `kv-demo import` sends this password to its target.",
     "The password that `kv-demo import` sends to its source.",

@@ -190,7 +190,7 @@ pub(crate) fn end(process: &mut Child, timeout: Duration) {
 /// full pipe could.
 pub(crate) fn start(program: &Path, arguments: &[OsString], errors: &Path) -> io::Result<Child> {
     let mut command = Command::new(program);
-    command
+    kv_terminal::program::withhold_keys(&mut command)
         .args(arguments)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())

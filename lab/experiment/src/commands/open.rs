@@ -34,7 +34,7 @@ pub(crate) fn open(file: &Path) -> Result<(), OpenError> {
     let (opener, mut command) = command(&file);
     // The opener's output is not useful here.
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    let started = command.spawn();
+    let started = kv_terminal::program::withhold_keys(&mut command).spawn();
     let child =
         started.map_err(|reason| OpenError::NotStarted { opener, reason, file: file.clone() })?;
     match early_end(child) {

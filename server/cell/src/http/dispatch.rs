@@ -14,7 +14,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use kv_common::access::{Caller, Need};
 use kv_common::consul::no_path;
-use kv_common::guard::{client_addr, on_wrong_password};
+use kv_common::guard::{check_user, client_addr, on_wrong_password};
 use kv_common::http_error::{HttpError, method_not_allowed};
 use kv_common::http_server::{accept_client, reject_client};
 use kv_common::precondition::refuse_conditional_write;
@@ -158,8 +158,9 @@ impl ApiState {
         key: Option<&str>,
     ) -> Result<Caller, AccessDenied> {
         let addr = client_addr(head);
-        let checked =
-            guard::check(&self.access, self.token.as_ref(), &head.method, &head.headers, addr);
+        let checked = check_user(head).map_err(AccessDenied::from).and_then(|()| {
+            guard::check(&self.access, self.token.as_ref(), &head.method, &head.headers, addr)
+        });
         if let Err(denied) = &checked {
             reject_client(head);
             let key: Option<Vec<u8>> = key.map(|key| percent_decode_str(key).collect());

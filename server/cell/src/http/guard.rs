@@ -1,7 +1,7 @@
 //! Authenticates requests to a cell's HTTP API.
 //!
 //! If the server is configured with a token or an access file, every request must carry a token. Otherwise the server
-//! listens only on a loopback address. It then accepts requests from local programs, but rejects requests that a web
+//! listens only on a loopback address. It then accepts requests from the programs of its own user, but rejects requests that a web
 //! page makes through a local browser (cross-site request forgery and DNS rebinding).
 
 use core::net::SocketAddr;
@@ -10,8 +10,8 @@ use axum::http::{HeaderMap, Method, StatusCode, header};
 use kv_common::access::{Access, Caller};
 use kv_common::forward::RULES_REQUIRED;
 use kv_common::guard::{
-    CHECK_NEEDS_TOKEN, CONSUL_TOKEN, Password, TEAM_CHECK, fits_header, is_asked_by_address,
-    is_cross_site, is_forwarded_from_afar, request_secret,
+    ASK_BY_ADDRESS, CHECK_NEEDS_TOKEN, CONSUL_TOKEN, OTHER_SITE_ASKS, Password, TEAM_CHECK,
+    fits_header, is_asked_by_address, is_cross_site, is_forwarded_from_afar, request_secret,
 };
 use kv_common::http_error::HttpError;
 use kv_common::refusal_code::RefusalCode;
@@ -48,6 +48,12 @@ pub(super) struct AccessDenied {
     code: Option<RefusalCode>,
 }
 
+impl From<&'static str> for AccessDenied {
+    fn from(why: &'static str) -> Self {
+        Self { why, has_wrong_token: false, code: None }
+    }
+}
+
 impl From<AccessDenied> for HttpError {
     fn from(denied: AccessDenied) -> Self {
         Self::new(StatusCode::FORBIDDEN, denied.why).with_refusal_code(denied.code)
@@ -62,7 +68,7 @@ pub(super) fn check(
     headers: &HeaderMap,
     addr: Option<SocketAddr>,
 ) -> Result<Caller, AccessDenied> {
-    let refused = |why| Err(AccessDenied { why, has_wrong_token: false, code: None });
+    let refused = |why: &'static str| Err(why.into());
     if token.is_none() && !access.has_rules() {
         if headers.get(header::HOST).is_some_and(|host| host == RULES_REQUIRED) {
             let why = "Permission denied: the request was forwarded for a named token, but this cell has no rules and \
@@ -77,12 +83,10 @@ pub(super) fn check(
             return refused(CHECK_NEEDS_TOKEN);
         }
         if !is_asked_by_address(headers) {
-            return refused(
-                "ask for this server by its address or as localhost, or start it with a token and send that",
-            );
+            return refused(ASK_BY_ADDRESS);
         }
         if is_cross_site(headers) {
-            return refused("a page of another site asks: use a program");
+            return refused(OTHER_SITE_ASKS);
         }
         return Ok(access.admit_anonymous(addr));
     }
@@ -113,7 +117,7 @@ pub(super) fn require_local(has_token: bool, headers: &HeaderMap) -> Result<(), 
     }
     let why = "Permission denied: a server without a token accepts this request only from its own host, and not through \
                a proxy: run the command there, or start the server with --http-token-file";
-    Err(AccessDenied { why, has_wrong_token: false, code: None })
+    Err(why.into())
 }
 
 /// Returns the headers that identify the client, to be copied into a forwarded request.

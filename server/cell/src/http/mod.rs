@@ -68,7 +68,8 @@ use axum::serve::Listener;
 use bytes::Bytes;
 use kv_common::access::Access;
 use kv_common::blocking::WAIT_MAX;
-use kv_common::http_server::{KeySource, PortTokens};
+use kv_common::http_server::{ClientListener, KeySource, Origin, PortTokens};
+use kv_common::local_user::{LocalUsers, UserCheck};
 use kv_common::strangers::PortLimits;
 use kv_common::tls::HttpTls;
 use kv_common::{file_limit, http_server};
@@ -109,6 +110,8 @@ const EVENT_INTERVAL: u32 = 8;
 pub struct HttpOptions {
     /// Token that clients must send. Without a token the port must be on loopback.
     pub token: Option<AccessToken>,
+    /// The users of this machine who may use a port without tokens.
+    pub local_users: LocalUsers,
     /// Name of this server's datacentre, for `?dc`.
     pub datacenter: Datacenter,
     /// Membership in the WAN pool, the gossip cluster of all datacentres. If `None`, no requests are forwarded to or
@@ -131,6 +134,7 @@ impl Default for HttpOptions {
     fn default() -> Self {
         Self {
             token: None,
+            local_users: LocalUsers::default(),
             datacenter: Datacenter::default(),
             wan: None,
             session_ttl_min: SESSION_TTL_MIN,
@@ -197,8 +201,17 @@ pub fn serve(
     options: HttpOptions,
 ) -> Result<HttpPort, HttpPortError> {
     let addr = listener.local_addr()?;
-    let HttpOptions { token, datacenter, wan, session_ttl_min, local_routes, access, tls, members } =
-        options;
+    let HttpOptions {
+        token,
+        local_users,
+        datacenter,
+        wan,
+        session_ttl_min,
+        local_routes,
+        access,
+        tls,
+        members,
+    } = options;
     if !is_guarded(addr, token.as_ref()) && !access.has_rules() {
         return Err(HttpPortError::Unguarded(addr));
     }
@@ -241,7 +254,9 @@ pub fn serve(
     if api.access != Access::default() {
         server.stats().access.get_or_init(|| api.access.clone());
     }
-    let requires_secret = api.token.is_some() || api.access.has_rules() || api.requires_certificate;
+    let has_tokens = api.token.is_some() || api.access.has_rules();
+    let (users, requires_secret) =
+        (UserCheck::new(local_users, has_tokens), has_tokens || api.requires_certificate);
     let limits =
         PortLimits::new(file_limit::Share::CELL_HTTP.files(), CLIENTS_MAX, requires_secret);
     let [wan_routes, routes] = [None, local_routes].map(|local| routes(&api, local));
@@ -249,7 +264,7 @@ pub fn serve(
     let clients = PortSettings { tls, keys: key_source(server), tokens, limits, routes };
     let thread = std::thread::Builder::new().name("http".to_owned()).spawn(move || {
         runtime.block_on(async {
-            let clients = serve_clients(listener, clients, closing.clone());
+            let clients = serve_clients(listener, users, clients, closing.clone());
             let datacenters = serve_datacenters(wan_listener, wan_routes, closing);
             tokio::select! {
                 _ = async { tokio::join!(clients, datacenters) } => {}
@@ -293,10 +308,11 @@ struct PortSettings {
 
 async fn serve_clients(
     listener: std::net::TcpListener,
+    users: UserCheck,
     settings: PortSettings,
     closing: watch::Receiver<()>,
 ) {
-    match http_server::to_async(listener) {
+    match ClientListener::new(listener, users) {
         Ok(listener) => serve_listener(listener, settings, closing).await,
         Err(error) => tracing::error!(%error, "cannot listen for HTTP clients"),
     }
@@ -317,7 +333,7 @@ async fn serve_datacenters(
 
 /// Serves the connections of a listener until the port closes.
 async fn serve_listener(
-    listener: impl Listener<Addr = SocketAddr>,
+    listener: impl Listener<Addr: Into<Origin>>,
     PortSettings { tls, keys, tokens, limits, routes }: PortSettings,
     mut closing: watch::Receiver<()>,
 ) {

@@ -42,6 +42,7 @@ use kv_common::access::{Access, RedisCaller};
 use kv_common::client_memory::{ClientMemory, round_down_to_step};
 use kv_common::guard::PASSWORD_TIMEOUT;
 pub use kv_common::guard::Password;
+use kv_common::local_user::{LocalUsers, UserCheck};
 use kv_common::strangers::{STRANGERS_MAX, count_displaced};
 pub use kv_common::tls::ServerConfig;
 use kv_common::tls::{TLS_REQUIRED, is_tls_handshake};
@@ -129,6 +130,7 @@ struct SharedState {
     cluster: Cluster,
     pubsub: Arc<PubSub>,
     password: Option<Password>,
+    local_users: LocalUsers,
     access: Access,
     tls: Option<Arc<ServerConfig>>,
     port: u16,
@@ -235,6 +237,8 @@ pub fn check(addr: SocketAddr, password: Option<&Password>) -> Result<(), RedisP
 pub struct RedisOptions {
     /// Password that clients must send. Without a password or an access file, the port must be on loopback.
     pub password: Option<Password>,
+    /// The users of this machine who may use a port without a password or an access file.
+    pub local_users: LocalUsers,
     /// TLS settings. If set, the port rejects plaintext connections.
     pub tls: Option<Arc<ServerConfig>>,
     /// A second listener, on which `INFO` and `ROLE` identify the server as a Redis Sentinel. Some client libraries check
@@ -254,7 +258,7 @@ pub fn serve(
     server: &Server,
     options: RedisOptions,
 ) -> Result<RedisPort, RedisPortError> {
-    let RedisOptions { password, tls, sentinel, access } = options;
+    let RedisOptions { password, local_users, tls, sentinel, access } = options;
     let addr = listener.local_addr()?;
     for listener in sentinel.iter().chain([&listener]) {
         if !access.has_rules() {
@@ -272,6 +276,7 @@ pub fn serve(
         cluster: server.cluster().clone(),
         pubsub: Arc::clone(server.pubsub()),
         password,
+        local_users,
         access,
         tls,
         port: addr.port(),
@@ -314,6 +319,8 @@ async fn accept_clients(
         Err(error) => return tracing::error!(%error, "cannot listen for Redis clients"),
     };
     let clients_max = file_limit::Share::CELL_REDIS.files().min(CLIENTS_MAX);
+    let requires_secret = shared.password.is_some() || shared.access.has_rules();
+    let mut users = UserCheck::new(shared.local_users, requires_secret);
     loop {
         // Thousands may connect at once: yield, so that connected clients are served in between.
         yield_now().await;
@@ -328,6 +335,9 @@ async fn accept_clients(
             },
             _ = closing.changed() => break,
         };
+        if !users.admit_redis_client(&stream, from) {
+            continue;
+        }
         let strangers = shared.clients().count_unauthenticated();
         let is_full = strangers >= STRANGERS_MAX || shared.clients().len() >= clients_max;
         if is_full && !shared.disconnect_unauthenticated() {
@@ -342,7 +352,6 @@ async fn accept_clients(
         let local = stream.local_addr().unwrap_or(from);
         let (queue, mut messages) = MessageSender::new();
         let (since_ms, names) = (shared.now_ms(), Names::default());
-        let requires_secret = shared.password.is_some() || shared.access.has_rules();
         let auth_timeout = requires_secret.then_some(PASSWORD_TIMEOUT);
         let session = Session::new(id, since_ms, auth_timeout);
         clients.insert(id, ClientInfo { id, addr: from, local, since_ms, names });

@@ -42,8 +42,10 @@ pub(super) enum Encryption {
 /// Protection of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Security {
-    /// No TLS. A connection with Noise counts as plain too, because the gossip key gives a client no rights.
+    /// No encryption.
     Plain,
+    /// Noise under a gossip key, which replaces neither a token nor TLS.
+    Noise,
     /// TLS, with a verified client certificate if the port requires one.
     Tls,
     /// TLS without the client certificate that the port requires.
@@ -61,9 +63,7 @@ pub(super) async fn accept(
         Encryption::Tls(tls) => {
             Box::pin(timeout(HANDSHAKE_TIMEOUT, accept_tls(stream, tls))).await.ok()?
         }
-        Encryption::Noise(keys) => {
-            Some((Box::pin(accept_noise_or_plain(stream, keys)).await?, Security::Plain))
-        }
+        Encryption::Noise(keys) => Box::pin(accept_noise_or_plain(stream, keys)).await,
     }
 }
 
@@ -78,15 +78,15 @@ async fn peek(stream: Box<dyn AnyStream>) -> Option<(u8, Box<dyn AnyStream>)> {
 async fn accept_noise_or_plain(
     stream: Box<dyn AnyStream>,
     keys: &KeySource,
-) -> Option<Box<dyn AnyStream>> {
+) -> Option<(Box<dyn AnyStream>, Security)> {
     // A client without encryption may connect long before it has a request.
     let (first, stream) = timeout(HEAD_TIMEOUT, peek(stream)).await.ok()??;
     if first != noise::FIRST_BYTE {
-        return Some(stream);
+        return Some((stream, Security::Plain));
     }
     let keys = keys();
     match timeout(HANDSHAKE_TIMEOUT, NoiseStream::accept(stream, &keys)).await.ok()? {
-        Ok(stream) => Some(Box::new(stream)),
+        Ok(stream) => Some((Box::new(stream), Security::Noise)),
         Err(error) => {
             tracing::debug!(%error, "a node's handshake has failed");
             None

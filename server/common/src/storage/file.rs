@@ -16,6 +16,7 @@ use std::path::Path;
 
 pub use kv_basics::directory::sync_parent;
 use kv_basics::owner::name_owner;
+use kv_basics::private_file::make_private;
 use thiserror::Error;
 
 /// Size in bytes of the blocks that a disk loses as a whole.
@@ -125,7 +126,7 @@ fn private_options() -> fs::OpenOptions {
     options
 }
 
-/// Opens a file for reading and writing, or creates it with access for its owner only. The file's name and everything
+/// Opens or creates a file for reading and writing, and leaves access only to its owner. The file's name and everything
 /// that the caller reads from the file are on the disk, whatever happened to the last process that wrote it.
 ///
 /// # Errors
@@ -134,6 +135,10 @@ fn private_options() -> fs::OpenOptions {
 pub fn open_file(path: &Path) -> io::Result<File> {
     let file = private_options().read(true).write(true).create(true).truncate(false).open(path);
     let file = file.map_err(|error| name_owner(path, error))?;
+    // A restore by `cp` gives the file the mode of the backup or of the umask.
+    if let Err(error) = make_private(&file) {
+        tracing::warn!(%error, path = %path.display(), "other users may be able to read this file, which cannot get the mode 600");
+    }
     sync_parent(path)?;
     sync_and_discard(file)
 }
@@ -149,7 +154,7 @@ fn sync_and_discard(file: File) -> io::Result<File> {
     Ok(file)
 }
 
-/// Creates a directory and its missing ancestors, and syncs each new one into its parent.
+/// Creates a directory with access for its owner only, and its missing ancestors. Each new one is synced into its parent.
 ///
 /// # Errors
 ///
@@ -157,7 +162,13 @@ fn sync_and_discard(file: File) -> io::Result<File> {
 pub fn create_directory(path: &Path) -> io::Result<()> {
     let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();
     let missing: Vec<_> = path.ancestors().take_while(is_missing).collect();
-    fs::create_dir_all(path).map_err(|error| name_owner(path, error))?;
+    let mut private = fs::DirBuilder::new();
+    #[cfg(unix)]
+    std::os::unix::fs::DirBuilderExt::mode(&mut private, 0o700);
+    // The ancestors get the usual mode, because the directories of other users may follow there.
+    let created = missing.get(1).map_or(Ok(()), fs::create_dir_all);
+    let created = created.and_then(|()| private.recursive(true).create(path));
+    created.map_err(|error| name_owner(path, error))?;
     missing.into_iter().try_for_each(sync_parent)
 }
 

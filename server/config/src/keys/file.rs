@@ -1,32 +1,48 @@
 //! The file in which a node stores its keyring. The file is replaced atomically: at any time it holds the
 //! keyring either from before or from after a change.
 
-use std::fs::{self, File, Permissions};
+use std::fmt;
+use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
+use kv_basics::escape::shell_word;
 use kv_terminal::output_file::{self, Readers};
+use kv_terminal::program::{ENCRYPT_KEY, variable_name};
 use kv_terminal::text_file::{self, TextError};
 use rumormill::Keyring;
 use thiserror::Error;
 use zeroize::Zeroizing;
 
 use super::{Form, KeyTextError, parse, to_text};
-use crate::secret::{is_missing, no_such_file};
+use crate::secret::{FILE_LEN_MAX, in_environment, is_missing, no_such_file};
 
-/// Maximum size of a key file, in bytes: all keys and plenty of comments.
-const FILE_LEN_MAX: u64 = 64 << 10;
 /// First line of key files written by a node.
 const HEADER: &str =
     "# The keys of a kv-demo node, which wrote this file. The first one encrypts.\n";
 
-/// A key file.
+/// A key file, or the variable that stands in for one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyFile {
+    /// The path of the file, or the name of the variable.
     path: PathBuf,
     form: Form,
-    /// Whether the keys came from a pipe, as with `<(fetch-key)`, which can be read only once and cannot be replaced.
-    is_pipe: bool,
+    source: Source,
+}
+
+/// The place from which a member has its keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Source {
+    RegularFile,
+    /// A pipe, as with `<(fetch-key)`, which can be read only once and cannot be replaced.
+    Pipe,
+    Variable,
+}
+
+impl fmt::Display for KeyFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.path.display().fmt(f)
+    }
 }
 
 /// Error of reading or writing a key file: one line that names the fix.
@@ -34,8 +50,8 @@ pub struct KeyFile {
 pub enum KeyFileError {
     /// The file does not exist.
     #[error(
-        "{}: make one with `kv-demo keygen > FILE`, or, if that is the key itself, write it into a file, which \
-         nobody else may read, and name that",
+        "{}: copy the key file from a member, or for a new cluster make one with `kv-demo keygen > FILE`; if that is the key \
+         itself, write it into a file, which nobody else may read, and name that",
         no_such_file(.path)
     )]
     Missing {
@@ -50,13 +66,25 @@ pub enum KeyFileError {
         /// Error of the operating system.
         reason: io::Error,
     },
-    /// The file is too large, or not text.
+    /// The file is too large.
     #[error("{}: {reason}", .path.display())]
+    TooLarge {
+        /// Path of the file.
+        path: PathBuf,
+        /// The error with the limit.
+        reason: TextError,
+    },
+    /// The file is not text. It may hold the raw bytes of a key, which saving the file as UTF-8 would destroy.
+    #[error(
+        "{}:{line}: this is not text, but a key must be in base64: if the file has the key's raw bytes, as when Kubernetes has \
+         decoded the `data` of a secret, encode them with `base64`. Comments must be in UTF-8",
+        .path.display()
+    )]
     NoText {
         /// Path of the file.
         path: PathBuf,
-        /// Error of decoding the file.
-        reason: TextError,
+        /// The first line that is not UTF-8, counted from 1.
+        line: usize,
     },
     /// Standard input was given, which cannot be written back.
     #[error(
@@ -95,6 +123,20 @@ pub enum KeyFileError {
     },
 }
 
+impl KeyFileError {
+    /// Converts the error of reading the text at `path`.
+    #[must_use]
+    pub fn of_text(path: &Path, error: TextError) -> Self {
+        let path = path.to_owned();
+        match error {
+            TextError::Unreadable(reason) if is_missing(&reason) => Self::Missing { path },
+            TextError::Unreadable(reason) => Self::Unreadable { path, reason },
+            TextError::NotUtf8 { line } => Self::NoText { path, line },
+            reason @ TextError::TooLarge { .. } => Self::TooLarge { path, reason },
+        }
+    }
+}
+
 fn line_suffix(line: Option<usize>) -> String {
     line.map(|line| format!(":{line}")).unwrap_or_default()
 }
@@ -108,9 +150,9 @@ impl KeyFile {
         // For a symbolic link, the target is replaced, not the link.
         let target = fs::canonicalize(path).ok().filter(|target| target.is_file());
         // A pipe has no such target, but can be read. If the path is simply wrong, the read reports that.
-        let is_pipe = target.is_none();
+        let source = if target.is_some() { Source::RegularFile } else { Source::Pipe };
         let mut file =
-            Self { path: target.unwrap_or_else(|| path.to_owned()), form: Form::Lines, is_pipe };
+            Self { path: target.unwrap_or_else(|| path.to_owned()), form: Form::Lines, source };
         let (text, metadata) = file.read()?;
         file.form = Form::of(&text);
         let ring = file.parse(&text)?;
@@ -118,9 +160,21 @@ impl KeyFile {
         Ok((file, ring, hints))
     }
 
+    /// Reads the keys in the variable [`ENCRYPT_KEY`], which has the format of a key file. `None` if the variable is unset or empty.
+    pub fn of_variable() -> Result<Option<(Self, Keyring)>, KeyFileError> {
+        let Some(text) = in_environment(ENCRYPT_KEY) else { return Ok(None) };
+        let path = PathBuf::from(&*variable_name(ENCRYPT_KEY));
+        match parse(&text) {
+            Ok(ring) => {
+                Ok(Some((Self { path, form: Form::Lines, source: Source::Variable }, ring)))
+            }
+            Err((line, reason)) => Err(KeyFileError::Text { path, line, reason }),
+        }
+    }
+
     /// Refers to a file with one key per line, which need not exist yet.
     pub(super) fn at(path: &Path) -> Self {
-        Self { path: path.to_owned(), form: Form::Lines, is_pipe: false }
+        Self { path: path.to_owned(), form: Form::Lines, source: Source::RegularFile }
     }
 
     /// Returns the keyring, and the text of each line that is a comment.
@@ -140,10 +194,10 @@ impl KeyFile {
         self.write(&text_of(ring, Form::Lines, &comments), None)
     }
 
-    /// Path of the file; for a symbolic link, of its target.
+    /// Path of the file; for a symbolic link, of its target. `None` for the variable.
     #[must_use]
-    pub fn path(&self) -> &Path {
-        &self.path
+    pub fn path(&self) -> Option<&Path> {
+        (self.source != Source::Variable).then_some(&self.path)
     }
 
     /// Replaces the keyring in the file by `after`, if the file still contains `before`.
@@ -152,12 +206,13 @@ impl KeyFile {
     ///
     /// [`KeyFileError`]; the file is then unchanged.
     pub fn replace(&self, before: &Keyring, after: &Keyring) -> Result<(), KeyFileError> {
-        if self.is_pipe {
+        if self.source != Source::RegularFile {
             // Reading a named pipe again would block. This kind of error makes the member use its data directory instead.
-            let reason = io::Error::new(io::ErrorKind::ReadOnlyFilesystem, "it is a pipe");
+            let reason =
+                io::Error::new(io::ErrorKind::ReadOnlyFilesystem, "it is not a regular file");
             return Err(KeyFileError::NotWritten { path: self.path.clone(), reason });
         }
-        let (form, permissions) = match self.read() {
+        let (form, old) = match self.read() {
             Ok((text, metadata)) => {
                 let found = self.parse(&text)?;
                 // Nodes on one host may share a file, and another node may already have made this change.
@@ -167,22 +222,19 @@ impl KeyFile {
                 if found != *before {
                     return Err(KeyFileError::ChangedMeanwhile { path: self.path.clone() });
                 }
-                (Form::of(&text), Some(metadata.permissions()))
+                (Form::of(&text), Some(metadata))
             }
             // The file was deleted. The next start needs it, so it is written again.
             Err(KeyFileError::Missing { .. }) => (self.form, None),
             Err(error) => return Err(error),
         };
-        self.write(&text_of(after, form, ""), permissions)
+        self.write(&text_of(after, form, ""), old.as_ref())
     }
 
     fn read(&self) -> Result<(Zeroizing<String>, fs::Metadata), KeyFileError> {
-        let text = text_file::read(&self.path, FILE_LEN_MAX).map_err(|reason| match reason {
-            TextError::Unreadable(reason) => unreadable(&self.path, reason),
-            reason => KeyFileError::NoText { path: self.path.clone(), reason },
-        })?;
-        let text = Zeroizing::new(text);
-        let metadata = fs::metadata(&self.path).map_err(|reason| unreadable(&self.path, reason))?;
+        let explain = |error| KeyFileError::of_text(&self.path, error);
+        let text = Zeroizing::new(text_file::read(&self.path, FILE_LEN_MAX).map_err(explain)?);
+        let metadata = fs::metadata(&self.path).map_err(|error| explain(error.into()))?;
         Ok((text, metadata))
     }
 
@@ -196,10 +248,10 @@ impl KeyFile {
     }
 
     /// Writes a new file beside the old one, and moves it into place once all of it is on disk.
-    fn write(&self, text: &str, permissions: Option<Permissions>) -> Result<(), KeyFileError> {
+    fn write(&self, text: &str, old: Option<&fs::Metadata>) -> Result<(), KeyFileError> {
         let write = |file: &mut File| {
-            file.write_all(text.as_bytes())?;
-            permissions.map_or(Ok(()), |permissions| file.set_permissions(permissions))
+            old.map_or(Ok(()), |old| keep_access(file, old))?;
+            file.write_all(text.as_bytes())
         };
         output_file::replace(&self.path, Readers::Owner, write)
             .map_err(|reason| KeyFileError::NotWritten { path: self.path.clone(), reason })
@@ -214,13 +266,23 @@ fn may_be_truncated(text: &str) -> bool {
     !text.ends_with(['\n', '='])
 }
 
-fn unreadable(path: &Path, reason: io::Error) -> KeyFileError {
-    let path = path.to_owned();
-    if is_missing(&reason) {
-        KeyFileError::Missing { path }
-    } else {
-        KeyFileError::Unreadable { path, reason }
+/// Gives a new file the owner, the group and the mode of the `old` one.
+///
+/// With the member's own group instead, the old mode could open the keys to other users. A member that may not keep the owner and the
+/// group therefore treats the file as read-only.
+fn keep_access(file: &File, old: &fs::Metadata) -> io::Result<()> {
+    #[cfg(unix)]
+    {
+        use std::os::unix::fs::{MetadataExt as _, fchown};
+        let new = file.metadata()?;
+        if (new.uid(), new.gid()) != (old.uid(), old.gid()) {
+            fchown(file, Some(old.uid()), Some(old.gid())).map_err(|error| {
+                let why = format!("this user cannot keep the file's owner and group: {error}");
+                io::Error::new(io::ErrorKind::PermissionDenied, why)
+            })?;
+        }
     }
+    file.set_permissions(old.permissions())
 }
 
 /// Formats the keyring in the file's format. `comments` are whole lines, for which a JSON list has no place.
@@ -254,8 +316,9 @@ fn warnings(path: &Path, metadata: &fs::Metadata, text: &str) -> Vec<String> {
         const OTHERS: u32 = 0o007;
         let mode = std::os::unix::fs::MetadataExt::mode(metadata) & 0o777;
         if mode & OTHERS != 0 {
-            let path = path.display();
-            warnings.push(format!("{path}: every user may read it ({mode:o}): chmod 600 {path}"));
+            let path = path.to_string_lossy();
+            let word = shell_word(&path);
+            warnings.push(format!("{path}: every user may read it ({mode:o}): chmod 600 {word}"));
         }
     }
     #[cfg(not(unix))]
@@ -280,6 +343,7 @@ fn warnings(path: &Path, metadata: &fs::Metadata, text: &str) -> Vec<String> {
 pub(super) mod tests {
     use super::super::tests::{key, ring};
     use super::*;
+    use std::fs::Permissions;
     use std::sync::atomic::{AtomicBool, Ordering};
     use tempfile::TempDir;
 
@@ -481,7 +545,7 @@ pub(super) mod tests {
             assert!(!refused.contains(&given[..8]) && refused.contains("file"), "{refused}");
         }
         let refused = KeyFile::open(Path::new("/nowhere/cluster.keys")).unwrap_err().to_string();
-        assert!(refused.starts_with("no such file in /: make one with"), "{refused}");
+        assert!(refused.starts_with("no such file in /: copy the key file"), "{refused}");
     }
 
     #[test]

@@ -5,6 +5,7 @@
 //! bytes. Keys are compared by their fingerprints, which do not reveal the key.
 
 mod file;
+pub mod last_run;
 mod proof;
 mod store;
 
@@ -50,13 +51,15 @@ impl fmt::Display for Fingerprint {
 }
 
 /// Reason why a text is not a keyring. Printed after the file and the line.
+///
+/// The text may be a damaged copy of the cluster's key, and a new key would cut the member off. So no error advises a new key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum KeyTextError {
     /// A line is not base64.
-    #[error("not base64: write one key per line, as `kv-demo keygen` prints it")]
+    #[error("not base64: write one key per line, in base64")]
     NotBase64,
     /// A key has an invalid length.
-    #[error("{0}: make one with `kv-demo keygen`")]
+    #[error("{0}: copy the whole key again, encoded in base64 exactly once")]
     Length(#[from] KeyError),
     /// There are more than [`KEYS_MAX`] keys.
     #[error("more than {KEYS_MAX} keys: remove those that no member uses any more")]
@@ -70,7 +73,7 @@ pub enum KeyTextError {
     )]
     CutOff,
     /// There are no keys.
-    #[error("no key: put in what `kv-demo keygen` prints")]
+    #[error("no key: put in the cluster's key, in base64")]
     Empty,
 }
 
@@ -222,15 +225,24 @@ impl KeyChange {
     }
 }
 
-fn find(ring: &Keyring, given: &str) -> Result<Key, KeyChangeError> {
-    let wanted = given.to_ascii_lowercase();
-    let is_start = wanted.len() >= FINGERPRINT_DIGITS_MIN
-        && wanted.bytes().all(|byte| byte.is_ascii_hexdigit());
+/// Checks that text is a fingerprint or its first digits, and returns it in lower case.
+///
+/// # Errors
+///
+/// [`KeyChangeError::NoFingerprint`]
+pub fn parse_fingerprint(given: &str) -> Result<String, KeyChangeError> {
+    let is_start = (FINGERPRINT_DIGITS_MIN..=16).contains(&given.len())
+        && given.bytes().all(|byte| byte.is_ascii_hexdigit());
     // The user may have given a key instead of a fingerprint, so the error shows only the beginning.
-    if !is_start || wanted.len() > 16 {
+    if !is_start {
         let given = given.chars().take(FINGERPRINT_DIGITS_MIN).chain("…".chars()).collect();
         return Err(KeyChangeError::NoFingerprint { given });
     }
+    Ok(given.to_ascii_lowercase())
+}
+
+fn find(ring: &Keyring, given: &str) -> Result<Key, KeyChangeError> {
+    let wanted = parse_fingerprint(given)?;
     let has = |key: &&Key| Fingerprint::of(key).to_string().starts_with(&wanted);
     let mut found = ring.keys().filter(has);
     let first = found.next().ok_or_else(|| KeyChangeError::Unknown { given: wanted.clone() })?;
@@ -306,7 +318,7 @@ pub(crate) mod tests {
         assert_eq!(refusal("QHOYjmYlxSCBhdfiolhtDQ"), (Some(1), KeyTextError::NotBase64));
         let (line, error) = refusal("AAAA");
         assert_eq!(line, Some(1));
-        assert!(error.to_string().contains("this one has 3: make one"), "{error}");
+        assert!(error.to_string().contains("this one has 3: copy the whole key"), "{error}");
         let many: String = (0..=16).map(|byte| format!("{}\n", *to_text(&key(byte)))).collect();
         assert_eq!(refusal(&many), (Some(17), KeyTextError::TooMany));
     }

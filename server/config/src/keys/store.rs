@@ -1,9 +1,10 @@
-//! Storage of a member's keys across restarts: in the key file, or in the data directory if the key file is read-only.
+//! Storage of a member's keys across restarts: in the data directory, and also in the key file if that can be written.
 //!
-//! Suppose that a Kubernetes secret has the key A, and the operator rotates to B. The member cannot write the secret, so
-//! it saves each new keyring in its data directory, along with the keyrings that it has *superseded*: first A, then A and
-//! B, then B and A. After a restart the secret still has A. That keyring is superseded, so the saved keys apply. Once the
-//! operator puts anything into the secret that the member has not superseded, the secret applies again.
+//! Suppose that a Kubernetes secret has the key A, and the operator rotates to B. The member's key file is either the read-only
+//! secret, or a copy that each start makes anew. So the member saves each new keyring in its data directory, along with the keyrings
+//! that it has *superseded*: first A, then A and B, then B and A. After a restart the key file has A again. That keyring is
+//! superseded, so the saved keys apply. Once the operator puts anything into the key file that the member has not superseded, the key
+//! file applies again.
 //!
 //! The saved keys are an ordinary key file. Each superseded keyring is a comment with its fingerprints in order:
 //!
@@ -17,7 +18,7 @@ use std::path::{Path, PathBuf};
 
 use rumormill::Keyring;
 
-use super::{Fingerprint, KeyFile, KeyFileError};
+use super::{Fingerprint, KeyFile, KeyFileError, last_run};
 
 /// Name of the file with the saved keys in the data directory.
 const SAVED_KEYS: &str = "gossip.keys";
@@ -33,9 +34,11 @@ pub struct KeyStore {
     key_file: KeyFile,
     /// Fingerprints of the keyring that the key file had at the start.
     initial: String,
-    /// Path of the saved keys. `None` if the member has no data directory.
-    saved_path: Option<PathBuf>,
-    /// Fingerprints of the superseded keyrings, oldest first. Empty as long as the key file has the member's keys.
+    /// Whether the key file has the member's present keys.
+    is_file_current: bool,
+    /// `None` if the member has no data directory.
+    data_dir: Option<PathBuf>,
+    /// Fingerprints of the superseded keyrings, oldest first.
     superseded: Vec<String>,
 }
 
@@ -51,35 +54,39 @@ impl KeyStore {
         ring: &Keyring,
         data_dir: Option<&Path>,
     ) -> Result<(Self, Keyring), KeyFileError> {
-        let saved_path = data_dir.map(|folder| folder.join(SAVED_KEYS));
-        let initial = fingerprints(ring);
-        let mut store = Self { key_file, initial, saved_path, superseded: Vec::new() };
-        let Some(path) = store.saved_path.as_deref().filter(|path| path.exists()) else {
+        let (initial, data_dir) = (fingerprints(ring), data_dir.map(Path::to_owned));
+        let mut store =
+            Self { key_file, initial, is_file_current: true, data_dir, superseded: Vec::new() };
+        let Some(path) = store.saved_path().filter(|path| path.exists()) else {
             return Ok((store, ring.clone()));
         };
-        let (saved, comments) = KeyFile::at(path).read_with_comments()?;
-        if saved == *ring {
-            return Ok((store, saved));
-        }
+        let (saved, comments) = KeyFile::at(&path).read_with_comments()?;
         let superseded = comments.iter().filter_map(|comment| comment.strip_prefix(SUPERSEDES));
         let superseded: Vec<_> = superseded.map(str::to_owned).collect();
-        let (path, key_file) = (path.display(), store.key_file.path().display());
-        if !superseded.contains(&store.initial) {
-            tracing::info!("{key_file} has new keys, so the keys in {path} no longer apply");
-            return Ok((store, ring.clone()));
+        if saved != *ring {
+            let (path, key_file) = (path.display(), &store.key_file);
+            if !superseded.contains(&store.initial) {
+                tracing::info!("{key_file} has new keys, so the keys in {path} no longer apply");
+                return Ok((store, ring.clone()));
+            }
+            tracing::warn!(
+                "{key_file} has outdated keys, so this member uses those that `kv-demo keys` has saved in {path}: put them \
+                 into {key_file}, which new members and empty data directories depend on"
+            );
+            store.is_file_current = false;
         }
-        tracing::warn!(
-            "{key_file} has outdated keys, so this member uses those that `kv-demo keys` has saved in {path}: put them \
-             into the key file, which new members and empty data directories depend on"
-        );
         store.superseded = superseded;
         Ok((store, saved))
+    }
+
+    fn saved_path(&self) -> Option<PathBuf> {
+        self.data_dir.as_ref().map(|folder| folder.join(SAVED_KEYS))
     }
 
     /// Returns the absolute paths of the files that may have the member's current keys.
     #[must_use]
     pub fn paths(&self) -> Vec<String> {
-        let paths = [Some(self.key_file.path()), self.saved_path.as_deref()].into_iter().flatten();
+        let paths = self.key_file.path().map(Path::to_owned).into_iter().chain(self.saved_path());
         paths
             .filter_map(|path| std::path::absolute(path).ok()?.into_os_string().into_string().ok())
             .collect()
@@ -91,50 +98,55 @@ impl KeyStore {
     ///
     /// [`KeyFileError`]; the member must then keep its present keys.
     pub fn save(&mut self, before: &Keyring, after: &Keyring) -> Result<(), KeyFileError> {
-        if self.superseded.is_empty() {
-            match self.key_file.replace(before, after) {
-                Ok(()) => return self.remove_saved_keys(),
-                Err(error) if is_read_only(&error) && self.saved_path.is_some() => {}
-                Err(error) => return Err(error),
+        let replaced = self.is_file_current.then(|| self.key_file.replace(before, after));
+        let Some(folder) = self.data_dir.clone() else { return replaced.unwrap_or(Ok(())) };
+        let path = folder.join(SAVED_KEYS);
+        match replaced {
+            Some(Ok(())) => {
+                // The key file has the change, which therefore holds even if the data directory is full.
+                if let Err(error) = self.save_in_data_dir(&path, before, after) {
+                    tracing::warn!(
+                        "only the key file has the new keys, so keep that file as it is: {error}"
+                    );
+                    // Earlier saved keys could otherwise supersede the key file.
+                    let _ = fs::remove_file(&path);
+                }
             }
+            Some(Err(error)) if !is_read_only(&error) => return Err(error),
+            Some(Err(_)) => {
+                self.save_in_data_dir(&path, before, after)?;
+                self.is_file_current = false;
+                let (path, key_file) = (path.display(), &self.key_file);
+                tracing::warn!(
+                    "this member cannot rewrite {key_file}, so the keys are saved in {path}: put the new key into {key_file} \
+                     when the rotation is complete"
+                );
+            }
+            None => self.save_in_data_dir(&path, before, after)?,
         }
-        self.save_in_data_dir(before, after)
+        last_run::update(&folder, after);
+        Ok(())
     }
 
-    /// Removes the saved keys, which could otherwise supersede what the key file has now or later.
-    fn remove_saved_keys(&self) -> Result<(), KeyFileError> {
-        let Some(path) = self.saved_path.clone().filter(|path| path.exists()) else {
-            return Ok(());
-        };
-        fs::remove_file(&path).map_err(|reason| KeyFileError::NotWritten { path, reason })
-    }
-
-    fn save_in_data_dir(&mut self, before: &Keyring, after: &Keyring) -> Result<(), KeyFileError> {
-        if fingerprints(after) == self.initial {
-            // The operator has undone the changes, so the key file has the member's keys again.
-            self.remove_saved_keys()?;
-            self.superseded.clear();
-            return Ok(());
+    fn save_in_data_dir(
+        &mut self,
+        path: &Path,
+        before: &Keyring,
+        after: &Keyring,
+    ) -> Result<(), KeyFileError> {
+        let mut superseded = self.superseded.clone();
+        superseded.push(fingerprints(before));
+        // A return to an earlier keyring undoes the later ones, so that the operator can still put those into the key file.
+        let after_text = fingerprints(after);
+        superseded.truncate(superseded.iter().take_while(|ring| **ring != after_text).count());
+        // The next start probably finds the initial keyring again, which therefore stays in any case.
+        superseded.drain(..superseded.len().saturating_sub(SUPERSEDED_MAX - 1));
+        if after_text != self.initial && !superseded.contains(&self.initial) {
+            superseded.insert(0, self.initial.clone());
         }
-        let Some(path) = &self.saved_path else { return Ok(()) };
-        // The initial keyring comes first and is never dropped, because the next start probably finds it again.
-        let mut superseded = vec![self.initial.clone()];
-        for ring in self.superseded.iter().cloned().chain([fingerprints(before)]) {
-            if !superseded.contains(&ring) {
-                superseded.push(ring);
-            }
-        }
-        superseded.drain(1..=superseded.len().saturating_sub(SUPERSEDED_MAX));
         let comments: Vec<_> =
             superseded.iter().map(|ring| format!("{SUPERSEDES}{ring}")).collect();
         KeyFile::at(path).write_with_comments(after, &comments)?;
-        if self.superseded.is_empty() {
-            let (path, key_file) = (path.display(), self.key_file.path().display());
-            tracing::warn!(
-                "{key_file} is read-only, so the keys are saved in {path}: put the new key into the key file when the \
-                 rotation is complete"
-            );
-        }
         self.superseded = superseded;
         Ok(())
     }
@@ -215,7 +227,21 @@ mod tests {
     }
 
     #[test]
-    fn a_writable_key_file_gets_the_change_and_ends_the_saved_keys() {
+    fn a_rotation_outlives_a_writable_key_file_that_is_made_anew() {
+        let (secret, data) = (Dir::new(), Dir::new());
+        let path = secret.file(&text(&[1]));
+        // The member restarts between the steps, each time with the file that it has rewritten.
+        for step in [&[1, 2][..], &[2, 1], &[2]] {
+            let (file, keys, _) = KeyFile::open(&path).unwrap();
+            let (mut store, before) = KeyStore::open(file, &keys, Some(data.0.path())).unwrap();
+            store.save(&before, &ring(step)).unwrap();
+            assert_eq!(KeyFile::open(&path).unwrap().1, ring(step));
+            assert_eq!(keys_at_start(&[1], &data), ring(step));
+        }
+    }
+
+    #[test]
+    fn a_writable_key_file_gets_a_change_that_undoes_the_saved_one() {
         let (secret, data) = (Dir::new(), Dir::new());
         let (mut store, before) = start(&[1], Some(data.0.path())).unwrap();
         store.save(&before, &ring(&[1, 2])).unwrap();

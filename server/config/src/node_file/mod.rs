@@ -228,7 +228,7 @@ fn located(mut node: NodeFile, path: &Path) -> Result<NodeFile, ConfigError> {
     if let (Some(keys), Some(folder)) = (&mut node.wire.encrypt_key_file, path.parent()) {
         let refuse = |error| ConfigError { place: Place::default(), problem: Problem::Path(error) };
         *keys =
-            crate::paths::expand_in(folder, keys).map_err(|error| refuse(error).in_file(path))?;
+            crate::paths::find_secret(folder, keys).map_err(|error| refuse(error).in_file(path))?;
     }
     Ok(tidy(node))
 }

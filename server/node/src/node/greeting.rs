@@ -3,10 +3,11 @@
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
 
+use kv_common::escape::shell_word;
 use kv_common::log_output::LogOutput;
 use kv_config::Preset;
 use kv_config::exposure::Insecure;
-use kv_config::greeting::{self, quoted};
+use kv_config::greeting;
 use kv_config::server_options::LogFormat;
 use kv_config::settings::{Settings, core_mode, default_mode};
 use kv_terminal::program::rename;
@@ -40,23 +41,23 @@ fn invitation(setup: &NodeSetup, addr: SocketAddr) -> String {
     let is_local = addr.ip().to_canonical().is_loopback();
     let free_port = is_local.then(|| SocketAddr::new(addr.ip(), 0).to_string());
     let Settings { preset, mode, wire, .. } = &setup.settings;
-    let key_file = setup.key_file.as_ref().and_then(|file| file.path().file_name());
+    let key_file = setup.key_file.as_ref().and_then(|file| file.path()?.file_name());
     let flags = [
         ("profile", (*preset != Preset::Lan).then(|| preset.to_string())),
         ("mode", (*mode != default_mode(*preset)).then(|| mode.to_string())),
         ("label", (!wire.label.is_empty()).then(|| String::from_utf8_lossy(&wire.label).into())),
         ("encrypt-key-file", key_file.map(|name| name.to_string_lossy().into())),
-        ("insecure", (key_file.is_none() && !is_local).then(|| Insecure::Gossip.to_string())),
+        ("insecure", (wire.keyring.is_empty() && !is_local).then(|| Insecure::Gossip.to_string())),
         ("bind", free_port.clone()),
         ("http", free_port),
     ];
     let words =
-        |(flag, value): (&str, Option<String>)| Some(format!(" --{flag} {}", quoted(&value?)));
+        |(flag, value): (&str, Option<String>)| Some(format!(" --{flag} {}", shell_word(&value?)));
     let place = match &setup.data_dir {
         _ if !core_mode(*mode).has_channels() => String::new(),
         // A second node on this machine cannot share the directory, and with its random ports it is only a trial.
         _ if is_local => " --dev".to_owned(),
-        Some(path) => format!(" --data-dir {}", quoted(&path.to_string_lossy())),
+        Some(path) => format!(" --data-dir {}", shell_word(&path.to_string_lossy())),
         None => " --in-memory".to_owned(),
     };
     format!("kv-demo node{place}{}", flags.into_iter().filter_map(words).collect::<String>())

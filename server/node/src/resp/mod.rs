@@ -31,6 +31,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use kv_common::access::Access;
+use kv_common::local_user::LocalUsers;
 use kv_common::socket;
 use kv_common::tls::ServerConfig;
 pub(crate) use kv_common::tls::TlsError;
@@ -94,6 +95,7 @@ impl RespConfig {
     pub(crate) fn open(
         &self,
         access: &Access,
+        local_users: LocalUsers,
         is_on_disk: bool,
     ) -> Result<(Clients, SocketAddr), RespError> {
         let (addr, (password, tls)) = (self.addr, self.read_credentials()?);
@@ -102,6 +104,7 @@ impl RespConfig {
         listener.set_nonblocking(true).map_err(system)?;
         let bound = listener.local_addr().map_err(system)?;
         let listener = mio::net::TcpListener::from_std(listener);
-        Ok((Clients::new(listener, bound.port(), password, tls, access.clone(), is_on_disk), bound))
+        let (port, access) = (bound.port(), access.clone());
+        Ok((Clients::new(listener, port, password, tls, access, local_users, is_on_disk), bound))
     }
 }

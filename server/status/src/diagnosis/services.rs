@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kv_basics::escape::shell_operand;
 use kv_catalog::{Check, Health};
 use serde::Deserialize;
 
@@ -91,7 +92,7 @@ fn failure_note(service: &NameView, checks: &[FailingCheck]) -> Option<Problem> 
 }
 
 fn advise_listing(service: &str) -> String {
-    format!("`kv-demo services {service}` shows why")
+    format!("`kv-demo services {}` shows why", shell_operand(service))
 }
 
 /// Returns the words " on a and b" for the nodes of these checks, or nothing without checks.

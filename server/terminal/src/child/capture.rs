@@ -28,7 +28,7 @@ impl RunningGroup {
     fn start(mut command: Command) -> io::Result<(Child, Self)> {
         let mut running = running();
         let groups = running.as_mut().ok_or_else(|| io::Error::other("the program is exiting"))?;
-        Group::request_for(&mut command);
+        Group::request_for(crate::program::withhold_keys(&mut command));
         let child = tokio::process::Command::from(command).kill_on_drop(true).spawn()?;
         let id = child.id().ok_or_else(|| io::Error::other("the command has no process id"))?;
         groups.insert(id);

@@ -23,7 +23,7 @@ pub fn helper_process(part: &impl Display) -> Command {
     let end_of_flags = words.iter().position(|word| word == "--").unwrap_or(words.len());
     words.splice(end_of_flags..end_of_flags, ["--part".into(), part.to_string().into()]);
     let mut command = Command::new("/proc/self/exe");
-    command.arg0(crate::program::name()).args(words);
+    crate::program::withhold_keys(&mut command).arg0(crate::program::name()).args(words);
     command
 }
 

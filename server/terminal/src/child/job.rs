@@ -88,7 +88,7 @@ impl Job {
     fn spawn(command: &mut Command, scope: Scope) -> io::Result<Self> {
         super::signals::keep_exit_statuses();
         Ok(Self {
-            child: command.spawn()?,
+            child: crate::program::withhold_keys(command).spawn()?,
             scope,
             status: None,
             #[cfg(unix)]

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use axum::Extension;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::{RawQuery, State};
 use axum::http::{StatusCode, header};
@@ -24,11 +25,11 @@ use rumormill_mio::Handle;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::guard::ReadAccess;
 use super::revocable_body::until_revoked;
 use super::state::{read_node, read_store, send_command};
 use crate::node::command::Command;
 use crate::node::store_service::StoreService;
+use crate::permit::Permit;
 
 pub(super) const HELP: &str = "GET /backup            a copy of the store, for store.redb\n\
      GET /backup?stale      also while /readyz?connected fails\n";
@@ -47,7 +48,7 @@ static COPIED_PARTS: AtomicU64 = AtomicU64::new(0);
 
 pub(super) async fn backup(
     State(handle): State<Handle<Command>>,
-    ReadAccess(permit): ReadAccess,
+    Extension(permit): Extension<Permit>,
     RawQuery(query): RawQuery,
 ) -> Result<Response, HttpError> {
     let accepts_stale =

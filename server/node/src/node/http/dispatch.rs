@@ -20,7 +20,7 @@ use kv_common::precondition::refuse_conditional_write;
 use percent_encoding::percent_decode_str;
 use tokio::time::timeout;
 
-use super::guard::Trusted;
+use super::guard::{Trusted, check_anonymous};
 use super::revocable_body::until_revoked;
 use super::route::{Route, Rule, is_consul_path};
 use super::route_table::{find_route, reject_unknown};
@@ -43,10 +43,16 @@ pub(super) async fn dispatch(State(state): State<HttpState>, request: Request) -
         return state.refuse(&head, route).await;
     };
     // A probe needs no token, so its connection stays a stranger. Probes are thus answered even if the port is full.
-    if !route.is_some_and(|route| matches!(route.rule, Rule::Open))
-        && let Err(full) = accept_client(&head)
-    {
-        return full.into_response();
+    if !route.is_some_and(|route| matches!(route.rule, Rule::Open)) {
+        if caller.name().is_none()
+            && let Err(why) = check_anonymous(&head, state.is_open_to_all)
+        {
+            state.record_refusal(&head, route);
+            return HttpError::new(StatusCode::FORBIDDEN, why).into_response();
+        }
+        if let Err(full) = accept_client(&head) {
+            return full.into_response();
+        }
     }
     let Some((route, argument)) = found else { return reject_unknown(head.uri.path()) };
     let caller = caller.behind_proxies(&head.headers);
@@ -125,14 +131,18 @@ impl HttpState {
         })
     }
 
-    /// Refuses a client that has no valid token.
-    async fn refuse(&self, head: &Parts, route: Option<&Route>) -> Response {
+    fn record_refusal(&self, head: &Parts, route: Option<&Route>) {
         // An unknown path stays out of the audit log, because it may contain a secret.
         let name = route.map_or("(unknown route)", Route::name);
         let operation = format!("{} {name}", client_method(head));
         let key = head.uri.path().strip_prefix("/kv/").filter(|key| !key.is_empty());
         let key: Option<Vec<u8>> = key.map(|key| percent_decode_str(key).collect());
         self.access.record_refusal(client_addr(head), &operation, key.as_deref());
+    }
+
+    /// Refuses a client that has no valid token.
+    async fn refuse(&self, head: &Parts, route: Option<&Route>) -> Response {
+        self.record_refusal(head, route);
         let has_secret = request_secret(&head.headers, true).is_some();
         if has_secret {
             tokio::time::sleep(on_wrong_password(client_addr(head))).await;

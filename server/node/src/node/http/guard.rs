@@ -1,13 +1,16 @@
-//! Defences against web pages, as extractors for the handlers.
+//! Defences against other users of the machine, and against web pages.
 //!
 //! With DNS rebinding, any web page can make same-origin requests to the node; they carry the page's domain in `Host`.
-//! So browsers are trusted only if `Host` is an IP address or `localhost`, while programs may use any name.
+//! So a request without a token must name the node by an IP address or as `localhost`, as at a cell's server.
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::{Html, IntoResponse as _, Response};
-use kv_common::guard::{hides_origin, is_browser_by_name, is_cross_site};
+use kv_common::guard::{
+    ASK_BY_ADDRESS, OTHER_SITE_ASKS, check_user, hides_origin, is_asked_by_address,
+    is_browser_by_name, is_cross_site,
+};
 use kv_common::http_error::HttpError;
 
 use crate::permit::Permit;
@@ -27,32 +30,21 @@ pub(super) fn admit(
     Ok(permit.clone())
 }
 
-/// Returns whether a request may read stored data: not if it may come from DNS rebinding.
-pub(super) fn may_read(parts: &Parts) -> bool {
-    parts.extensions.get::<Trusted>().is_some() || !is_browser_by_name(&parts.headers)
-}
-
-/// Rejects a request that [may not read](may_read) stored data.
-pub(super) fn check_read(parts: &Parts) -> Result<(), HttpError> {
-    may_read(parts).then_some(()).ok_or_else(browser_refusal)
-}
-
-/// Extractor that admits requests which [may read](may_read) stored data.
-pub(super) struct ReadAccess(pub(super) Permit);
-
-impl<S: Send + Sync> FromRequestParts<S> for ReadAccess {
-    type Rejection = HttpError;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, HttpError> {
-        admit(parts, check_read).map(Self)
+/// Checks a request that has no token, and returns the reason for a refusal.
+pub(super) fn check_anonymous(head: &Parts, is_open_to_all: bool) -> Result<(), &'static str> {
+    check_user(head)?;
+    let headers = &head.headers;
+    // The programs of other hosts know the node by its name, so only browsers are held to the address there.
+    let may_be_rebound =
+        if is_open_to_all { is_browser_by_name(headers) } else { !is_asked_by_address(headers) };
+    if may_be_rebound {
+        return Err(ASK_BY_ADDRESS);
     }
-}
-
-/// Returns the error for a browser that addresses the node by a domain name.
-fn browser_refusal() -> HttpError {
-    let why = "a browser asks for this node by a name, which allows DNS rebinding: use the node's IP \
-               address, a proxy with TLS, or a program that sends no Accept-Language";
-    HttpError::new(StatusCode::FORBIDDEN, why)
+    // A link on another site may lead to the status page, which holds no data.
+    if is_cross_site(headers) && head.uri.path() != "/" {
+        return Err(OTHER_SITE_ASKS);
+    }
+    Ok(())
 }
 
 /// Rejects a write that may be a cross-site request forgery, as far as the browser's headers show.
@@ -61,7 +53,7 @@ pub(super) fn check_change(parts: &Parts) -> Result<(), HttpError> {
         let why = "cross-site request: open this node by its IP address by hand, or use curl";
         return Err(HttpError::new(StatusCode::FORBIDDEN, why));
     }
-    check_read(parts)
+    Ok(())
 }
 
 /// Extractor that admits requests which [may change](check_change) the store. The thesis' routes write on `GET`, which

@@ -34,7 +34,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::{Extension, Router};
-use kv_common::http_server::PortTokens;
+use kv_common::http_server::{ClientListener, PortTokens};
+use kv_common::local_user::{LocalUsers, UserCheck};
 use kv_common::strangers::PortLimits;
 use kv_common::tls::HttpTls;
 use kv_common::{file_limit, http_server};
@@ -78,7 +79,9 @@ pub(crate) fn serve(listener: TcpListener, state: HttpState) -> io::Result<HttpS
         runtime.enable_io().enable_time().max_blocking_threads(BLOCKING_THREADS_MAX).build()?;
     let listener = {
         let _context = runtime.enter();
-        http_server::to_async(listener)?
+        let users = if state.is_open_to_all { LocalUsers::All } else { state.local_users };
+        let has_tokens = state.token.is_some() || state.access.has_rules();
+        ClientListener::new(listener, UserCheck::new(users, has_tokens))?
     };
     let (close, closing) = oneshot::channel::<()>();
     let (closed, is_closed) = std::sync::mpsc::channel();

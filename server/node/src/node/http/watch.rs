@@ -26,7 +26,6 @@ use kv_terminal::terminal::escape;
 use rumormill_group::election::Algorithm;
 use rumormill_mio::Handle;
 
-use super::guard::may_read;
 use super::query::QueryParams;
 use super::state::{HttpState, read_node, send_command};
 use crate::node::command::Command;
@@ -207,11 +206,6 @@ pub(super) async fn status(
         (readable_status(snapshot, &caller), snapshot.exclusions())
     })
     .await?;
-    // The status page works under any host name, but shows no keys or values if that may be DNS rebinding.
-    if let Some(store) = view.store.as_mut().filter(|_| !may_read(&head)) {
-        store.latest.clear();
-        store.writes.clear();
-    }
     let services = readable_services(&state.catalog.borrow(), &permit);
     (view.services, view.services_left_out) = first_service_names(services);
     view.file_errors = state.agent.file_errors();

@@ -60,6 +60,9 @@ impl Clients {
     }
 
     fn add_client(&mut self, ctl: &mut Ctl<'_>, mut socket: TcpStream, addr: SocketAddr) {
+        if !self.users.admit_redis_client(&socket, addr) {
+            return;
+        }
         // At the limit, an unauthenticated client is disconnected to make room.
         if self.clients.len() >= clients_max()
             && !self

@@ -3,6 +3,7 @@
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 
+use kv_common::local_user::LocalUsers;
 use kv_config::secret::Secret;
 use kv_store::{Limits, Origin, Store};
 use rumormill::{Event, EventKind};
@@ -71,7 +72,7 @@ impl Fixture {
     fn new() -> Self {
         let addr = "127.0.0.1:0".parse().unwrap();
         let config = RespConfig { addr, secret: Secret::None, tls: None };
-        let (clients, addr) = config.open(&Access::default(), true).unwrap();
+        let (clients, addr) = config.open(&Access::default(), LocalUsers::Own, true).unwrap();
         let origin = Origin { name: b"a"[..].into(), generation: 1 };
         let replica = Replica::new(Store::new(origin, Limits::default(), [7; 16]), [7; 16]);
         let app = |node| TestApp {

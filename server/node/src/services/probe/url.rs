@@ -1,5 +1,5 @@
-//! URLs of HTTP checks. Every node shows the output of a check, so no output or error may contain a URL's password, or its
-//! query, in which many services expect an API key.
+//! URLs of HTTP checks. Every node shows the output of a check, so no output or error may contain more of a URL than its
+//! host and port. Many services expect an API key in the query, and webhooks have their secret in the path.
 
 use core::fmt;
 
@@ -47,7 +47,17 @@ impl Url {
         if query.contains('@') {
             return "…".to_owned();
         }
-        start.rsplit_once('@').map_or(start.to_owned(), |(_, rest)| format!("…@{rest}"))
+        let (before, rest) = match (start.rsplit_once('@'), start.split_once("://")) {
+            (Some((_, rest)), _) => ("…@".to_owned(), rest),
+            (None, Some((scheme, rest))) => (format!("{scheme}://"), rest),
+            (None, None) => (String::new(), start),
+        };
+        rest.split_once('/')
+            .map_or(format!("{before}{rest}"), |(host, _)| format!("{before}{host}/…"))
+    }
+
+    pub(super) fn path(&self) -> &str {
+        self.uri.path()
     }
 
     pub(super) fn query(&self) -> &str {
@@ -103,11 +113,11 @@ impl Url {
     }
 }
 
-/// Writes the URL without its query.
+/// Writes the URL without its path and its query.
 impl fmt::Display for Url {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let scheme = self.uri.scheme_str().unwrap_or_default();
-        write!(f, "{scheme}://{}{}", self.authority(), self.uri.path())
+        write!(f, "{scheme}://{}", self.authority())
     }
 }
 

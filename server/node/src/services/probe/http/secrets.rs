@@ -20,12 +20,13 @@ const PUBLIC_HEADERS: [HeaderName; 4] =
     [header::ACCEPT, header::CONTENT_TYPE, header::HOST, header::USER_AGENT];
 
 impl HttpProbe {
-    /// Replaces the values of the request's query, form and headers, and its password, wherever `body` has them.
+    /// Replaces the request's path, the values of its query, form and headers, and its password, wherever `body` has them.
     pub(super) fn hide_secrets(&self, body: &str) -> String {
         let headers = self.headers.iter().filter(|(name, _)| !PUBLIC_HEADERS.contains(name));
         let values = self.url.credentials.iter().chain(headers.map(|(_, value)| value));
         let parameters = query_secrets(self.url.query()).chain(query_secrets(&self.body));
-        let secrets = parameters.chain(values.flat_map(header_secrets)).flat_map(with_fragments);
+        let secrets = parameters.chain(values.flat_map(header_secrets));
+        let secrets = secrets.chain(path_secrets(self.url.path())).flat_map(with_fragments);
         let mut secrets: Vec<_> =
             secrets.filter(|secret| secret.len() >= SECRET_LEN_MIN).take(SECRETS_MAX).collect();
         // A short secret may be part of a long one, whose rest would otherwise stay visible.
@@ -40,6 +41,13 @@ fn with_fragments(secret: String) -> Vec<String> {
     let runs = runs.filter(|run| (FRAGMENT_LEN_MIN..secret.len()).contains(&run.len()));
     let fragments: Vec<_> = runs.map(str::to_owned).collect();
     [secret].into_iter().chain(fragments).collect()
+}
+
+/// Returns the path and its long segments, both as written and decoded. A short segment is usually a word such as `health`.
+fn path_secrets(path: &str) -> impl Iterator<Item = String> {
+    let segments = path.split('/').filter(|segment| segment.len() >= FRAGMENT_LEN_MIN);
+    let decode = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
+    [path].into_iter().chain(segments).flat_map(move |text| [text.to_owned(), decode(text)])
 }
 
 /// Returns each parameter with its name, and its value both as written and decoded.
