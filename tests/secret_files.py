@@ -116,6 +116,8 @@ def missing_secrets(context: Context) -> None:
         for name, value in *((name, "") for name in variables), ("KV_DEMO_TOKEN_FILE", "token"):
             warnings = re.findall(f"this member has no .*{name}", check(context, kind, env={name: value}).text)
             expect(len(warnings) == 1, f"{kind} warns of {name}={value} with", warnings)
+        refused = check(context, kind, "--http", "0.0.0.0", "--insecure", "dns", env={"KV_DEMO_HTTP_TOKEN": ""})
+        expect(refused.code == 2 and "KV_DEMO_HTTP_TOKEN is empty" in refused.stderr, "the refusal is", refused)
 
 
 def one_writer(context: Context) -> None:
@@ -200,6 +202,7 @@ def another_clusters_store(context: Context) -> None:
         run_under(key)
         node.stop()
     node.env = {"KV_DEMO_ENCRYPT_KEY": fourth}
+    expect(run(*node.command_line(), "--check", env=node.env, check=False).code == 2, "the check takes another key")
     node.start("--accept-key", new)
     expect(node.wait() == 2 and "empty --data-dir" in node.log(latest_run=True), "the node takes another key")
     consent = re.findall(r"--accept-key \w+", node.log(latest_run=True))[0].split()

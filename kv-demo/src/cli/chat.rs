@@ -204,6 +204,7 @@ impl ChatArgs {
             lacks_storage: false,
             allows_trial: false,
             needs_cell: false,
+            secret_hints: Vec::new(),
         }
         .check()
     }

@@ -32,6 +32,8 @@ pub(super) struct StartSettings {
     pub(super) allows_trial: bool,
     /// Whether the member is a server without `--expect`, which can only join an existing cell.
     pub(super) needs_cell: bool,
+    /// Warnings about variables that may have been meant to give a missing secret.
+    pub(super) secret_hints: Vec<String>,
 }
 
 impl StartSettings {
@@ -108,6 +110,7 @@ impl IncompleteStart {
         for [problem, remedy] in storage.into_iter().chain(ports) {
             lines.extend([format!("- {problem}"), format!("  {remedy}")]);
         }
+        lines.extend(self.settings.secret_hints.iter().map(|hint| format!("Note that {hint}.")));
         lines.push(String::new());
         let program = self.words.first().map_or("kv-demo", String::as_str);
         // A node with seeds belongs to a cluster, and its operator must not be led to an empty node on loopback.

@@ -140,10 +140,10 @@ fn key_files_without_a_keyring() {
     };
     for (name, text, hint) in [
         ("base64", "# mine\nnot a key\n", "base64:2: not base64"),
-        ("short", "c2VjcmV0\n", "this one has 6: make one with `kv-demo keygen`"),
-        ("empty", "", "no key: put in what `kv-demo keygen` prints"),
+        ("short", "c2VjcmV0\n", "this one has 6: copy the whole key again"),
+        ("empty", "", "no key: put in the cluster's key"),
         ("comments", "# only\n\n", "no key"),
-        ("binary", "\u{0}\u{1}", "line 1 is not UTF-8"),
+        ("binary", "\u{0}\u{1}", "binary:1: this is not text, but a key must be in base64"),
     ] {
         let refused = node(dir.file(name, text).to_str().unwrap());
         assert!(refused.contains(hint), "{name}: {refused}");

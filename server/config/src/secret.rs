@@ -10,6 +10,8 @@ use zeroize::Zeroizing;
 
 use kv_terminal::text_file::{self, TextError};
 
+use crate::paths::credential;
+
 /// Maximum size of a file with a secret, in bytes. It leaves room for plenty of comments.
 pub(crate) const FILE_LEN_MAX: u64 = 64 << 10;
 
@@ -54,6 +56,11 @@ pub enum SecretError {
         "there is no secret, because empty lines and lines that begin with # are skipped: add the secret on a line of its own"
     )]
     Empty,
+    /// The credential of this name, which systemd has passed, has only comments and empty lines.
+    #[error(
+        "the unit's credential {0} has no secret: write the secret into /etc/kv-demo/{0}, or into the file that LoadCredential names"
+    )]
+    EmptyCredential(String),
     /// This line, counted from 1, is a second candidate for the secret.
     #[error(
         "line {0} could be a second secret: keep only one line with the secret, and begin all other lines with #"
@@ -61,7 +68,7 @@ pub enum SecretError {
     SecondLine(usize),
     /// This line, counted from 1, has a `#` after a blank.
     #[error(
-        "line {0} may end with a comment: put the comment on a line of its own, or choose a secret without a blank before #"
+        "line {0} may end with a comment: put the comment on a line of its own, or give such a secret in its variable"
     )]
     TrailingComment(usize),
     /// The token contains characters that cannot be sent in an HTTP header.
@@ -116,15 +123,28 @@ impl Secret {
         };
         let lines = (1..).zip(text.lines().map(str::trim));
         let mut lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
-        let (number, line) = lines.next().ok_or(SecretError::Empty)?;
+        let (number, line) = lines.next().ok_or_else(|| self.explain_emptiness())?;
         if let Some((second, _)) = lines.next() {
             return Err(SecretError::SecondLine(second));
         }
-        // A `#` within a password is common, but after a blank it may as well begin a comment.
-        if line.split_whitespace().any(|word| word.starts_with('#')) {
+        // A `#` within a password is common, but after a blank it may as well begin a comment in a file.
+        if matches!(self, Self::File(_))
+            && line.split_whitespace().any(|word| word.starts_with('#'))
+        {
             return Err(SecretError::TrailingComment(number));
         }
         Ok(Some(Zeroizing::new(line.to_owned())))
+    }
+
+    /// Returns the error for a text without a secret. Our units pass a comment in place of a credential whose file is missing.
+    fn explain_emptiness(&self) -> SecretError {
+        if let Self::File(path) = self
+            && let Some(name) = path.file_name().map(Path::new)
+            && credential(name).as_ref() == Some(path)
+        {
+            return SecretError::EmptyCredential(name.display().to_string());
+        }
+        SecretError::Empty
     }
 }
 
@@ -167,6 +187,9 @@ mod tests {
         }
         std::fs::write(&path, "# a comment\n\nmy s3#cret\n").unwrap();
         assert!(Secret::File(path.clone()).read().unwrap().unwrap().matches(b"my s3#cret"));
+        std::fs::write(&path, "my #1").unwrap();
+        assert!(matches!(Secret::File(path.clone()).read(), Err(SecretError::TrailingComment(1))));
+        assert!(Secret::Text("my #1".to_owned().into()).read().unwrap().unwrap().matches(b"my #1"));
         std::fs::write(&path, "\n").unwrap();
         assert!(matches!(Secret::File(path.clone()).read(), Err(SecretError::Empty)));
         std::fs::remove_file(&path).unwrap();

@@ -66,7 +66,8 @@ fn samples(flag: &Arg, folder: &Folder) -> Vec<String> {
     } else if is_path(flag) {
         vec![folder.0.path().join("other-keys").display().to_string()]
     } else if choices.is_empty() {
-        let usual = ["7", "127.0.0.7:77", "7s", "7mb", "a=b", "allkeys-lru", "word", "on"];
+        let usual =
+            ["7", "127.0.0.7:77", "7s", "7mb", "a=b", "allkeys-lru", "word", "on", "c0ffee"];
         usual.map(str::to_owned).to_vec()
     } else {
         choices.iter().map(|choice| choice.get_name().to_owned()).collect()

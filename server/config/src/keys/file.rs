@@ -112,7 +112,7 @@ pub enum KeyFileError {
     },
     /// The file cannot be replaced.
     #[error(
-        "{}: cannot be replaced ({reason}), so the keys stay as they are: let the member write to its folder, or to a --data-dir",
+        "{}: cannot be replaced ({reason}), so the keys stay as they are: give the member a --data-dir, or let it own the file and write to its folder",
         .path.display()
     )]
     NotWritten {

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 
 use kv_config::Overrides;
-use kv_config::keys::Fingerprint;
+use kv_config::keys::{Fingerprint, last_run};
 use kv_config::tag::Tag;
 use kv_config::wire::WireOptions;
 use kv_terminal::terminal::{escape, escape_json};
@@ -55,7 +55,11 @@ struct Node {
 ///
 /// [`NodeError`] if the parameters are inconsistent, the name is invalid, or the address cannot be advertised.
 pub fn check(setup: &NodeSetup) -> Result<String, NodeError> {
-    let params = setup.params()?;
+    let (params, _) = super::open_keys(setup)?;
+    // A running node may have the store open, so the store is taken to have content.
+    if let Some(folder) = &setup.data_dir {
+        last_run::check(folder, &params.keyring, setup.accepted_key.as_deref())?;
+    }
     setup.name.as_deref().map(NodeName::new).transpose()?;
     check_tags(setup, params)?;
     check_lan(setup)?;

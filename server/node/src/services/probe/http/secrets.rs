@@ -47,7 +47,9 @@ fn with_fragments(secret: String) -> Vec<String> {
 fn path_secrets(path: &str) -> impl Iterator<Item = String> {
     let segments = path.split('/').filter(|segment| segment.len() >= FRAGMENT_LEN_MIN);
     let decode = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
-    [path].into_iter().chain(segments).flat_map(move |text| [text.to_owned(), decode(text)])
+    let texts = [path].into_iter().chain(segments);
+    // Some encoders of JSON escape each slash.
+    texts.flat_map(move |text| [text.to_owned(), decode(text)]).chain([path.replace('/', r"\/")])
 }
 
 /// Returns each parameter with its name, and its value both as written and decoded.
