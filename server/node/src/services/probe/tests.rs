@@ -43,7 +43,7 @@ async fn requests_have_consuls_headers_and_outputs_no_password() {
         probe(json!({"http": format!("http://ada:s3cret@{addr}?a")})).run().await;
     assert_eq!(
         (health, &*output),
-        (Health::Warning, &*format!("GET http://{addr}/: 429 Too Many Requests "))
+        (Health::Warning, &*format!("GET http://{addr}: 429 Too Many Requests "))
     );
     let head = heads.recv().unwrap();
     for line in [
@@ -90,7 +90,7 @@ async fn no_output_has_the_secrets_that_a_server_repeats() {
     let url = format!("http://ada:s3cret-3@{addr}/a?key=s3c&k=s3cret%2B1&format=json");
     let probe = probe(json!({"http": url, "header": {"X-Token": "Bearer s3cret-2"}}));
     for expected in
-        ["no page /a?…&amp;…, key …, token …, password …, json", "redirects, but", "/b: "]
+        ["no page /a?…&amp;…, key …, token …, password …, json", "redirects, but", "invalid HTTP"]
     {
         let (_, output) = probe.run().await;
         assert!(output.contains(expected) && !output.contains("s3c"), "{output}");

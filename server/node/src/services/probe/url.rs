@@ -153,7 +153,7 @@ mod tests {
     #[test]
     fn a_password_becomes_a_header_and_is_never_shown() {
         let url = Url::parse("https://ada:p%40ss@word@[::1]/health?a=b@c").unwrap();
-        assert_eq!(url.to_string(), "https://[::1]/health");
+        assert_eq!(url.to_string(), "https://[::1]");
         assert_eq!((url.host(), url.port(), &*url.target()), ("::1", 443, "/health?a=b@c"));
         assert_eq!(url.credentials.unwrap(), format!("Basic {}", STANDARD.encode("ada:p@ss@word")));
         for wrong in [
