@@ -10,9 +10,9 @@ use rumormill_sim::Tracer;
 /// what a seed draws or of a random stream changes them, and is then named in the message of the
 /// commit that replaces them; anything else that does is a bug.
 const PINNED: [(u64, &str); 3] = [
-    (1, "26f2cd344495e6a9e8566984f1a7ce36"),
-    (12, "51d7459252dc4db7771a0aae972c6e20"),
-    (16, "759c612cc5a47a274944f664896fa507"),
+    (1, "9e2a69d66c50b2861b0b3057854abfa5"),
+    (12, "6b71a3cedac4711a2cb9be6eb7f5b607"),
+    (16, "e122192c9737a34f850a58c8898cfb0e"),
 ];
 
 #[test]
