@@ -356,6 +356,29 @@ def previous_release(context):
             check_turn(restored, earliest, last_turn())
 
 
+def fencing_tokens(context):
+    """After a restore, tokens exceed those that the lost cell granted after the backup, and every index in the file."""
+    file = context.folder / "backup.json"
+
+    def take_token(server):
+        output = server.cli("lock", "job", "--", "sh", "-c", "echo $LOCK_TOKEN")
+        expect(output.ok, "the lock is not granted:", output.text)
+        return int(output.stdout)
+
+    with empty_server(context, "original") as server:
+        operate(server, "backup", file)
+        last = [take_token(server) for _ in range(5)][-1]
+    for name in ("first", "second"):
+        with empty_server(context, name) as server:
+            operate(server, "restore", file)
+            before, last = last, take_token(server)
+            expect(before < last < 2**53, f"the token {last} follows {before}")
+    with empty_server(context, "listed") as server:
+        file.write_text(json.dumps([{"Key": "a", "Value": "", "ModifyIndex": 2 * last}]))
+        operate(server, "restore", file)
+        expect(take_token(server) > 2 * last, "the token is below an index of the backup")
+
+
 def add_arguments(parser):
     parser.add_argument("--mib", type=int, default=6, help="the size of the cell in one-moment, at least 4")
     parser.add_argument("--value-kib", type=int, default=64, help="the size of each value")
@@ -368,6 +391,7 @@ if __name__ == "__main__":
         one_moment,
         interrupted,
         two_restores,
+        fencing_tokens,
         unfinished_files,
         without_leader,
         without_cell,

@@ -28,7 +28,11 @@ def late_seed(context: Context) -> None:
         second.put("/v1/txn?stale", json.dumps([{"KV": {"Verb": "get", "Key": "colour"}}])),
     ):
         expect(response.status == 500 and "does not belong to a cell" in response.text, "a read is served:", response)
-    cell.start()
+    with second.redis() as redis:
+        replies = redis.pipeline([["PING"], ["GET", "colour"]])
+        expect(all(str(reply).startswith("LOADING") for reply in replies), "a Redis client is served:", replies)
+        cell.start()
+        expect(redis.call("PING") == "PONG", "the server still loads")
     expect(second.get("/v1/kv/colour?raw").body == b"red", "the new server is not in the seed's cell")
 
 
@@ -94,6 +98,13 @@ def wiped_founder(context: Context) -> None:
     last_line = founder.member.log().splitlines()[-1]
     expect("--join instead of --expect" in last_line, "the last line does not name the fix:", last_line)
     wait_until(lambda: all(map(has_colour, others)), "the first cell goes on")
+
+    # A restart must not need the other cell, which may be out of reach or may have replaced its missing voter.
+    set_connected(founder, False)
+    start_server(founder, "--expect", "1")
+    expect(founder.member.wait(60) == 2, "the second cell starts again")
+    expect("/second-cell" in founder.member.log().splitlines()[-1], "the last line does not name the file")
+    set_connected(founder, True)
 
     founder.data_dir.rename(context.folder / "second-cell")
     start_server(founder, "--join", "10.77.0.2")

@@ -62,7 +62,7 @@ step_cell() {
 step_large_cell() {
     needs_program
     check tests/large_cell.py "$KV" --mib 40
-    check tests/cell_backup.py "$KV" one-moment interrupted two-restores unfinished-files
+    check tests/cell_backup.py "$KV" one-moment interrupted two-restores fencing-tokens unfinished-files
     check tests/redis/full.py "$KV" --keys 20000
 }
 

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use kv_terminal::terminal::{escape, escape_json};
+use kv_terminal::terminal::{escape, escape_json, tell};
 use kv_terminal::text_file::{self, TextError};
 use rumormill_coord::backup::{ESTIMATE_HEADER, KEYS_HEADER, REDIS_KEYS_HEADER, VERSION, ending};
 use rumormill_coord::command::SessionId;
@@ -95,6 +95,8 @@ pub(crate) enum BackupError {
 struct Backup<'a> {
     keys: BTreeMap<String, KeyContent>,
     redis: Option<DataSnapshot<'a>>,
+    /// Highest modify index of a key, or 0. Only a listing of the HTTP API has indexes.
+    index: u64,
 }
 
 /// File format of a backup with data of Redis' clients.
@@ -111,11 +113,14 @@ struct BackupFile<'a> {
 struct Entry {
     key: Option<String>,
     content: Result<KeyContent, &'static str>,
+    index: u64,
 }
 
 impl From<Value> for Entry {
     fn from(entry: Value) -> Self {
-        Self { key: field(&entry, "key").as_str().map(str::to_owned), content: parse_entry(&entry) }
+        let key = field(&entry, "key").as_str().map(str::to_owned);
+        let index = whole_number(field(&entry, "ModifyIndex")).unwrap_or_default();
+        Self { key, content: parse_entry(&entry), index }
     }
 }
 
@@ -243,7 +248,8 @@ fn read<'a>(path: &Path, text: &'a str) -> Result<Backup<'a>, BackupError> {
     } else {
         (serde_json::from_str(text).map_err(no_json)?, None)
     };
-    let keys = (1..).zip(entries).map(|(number, Entry { key, content })| {
+    let index = entries.iter().map(|entry| entry.index).max().unwrap_or_default();
+    let keys = (1..).zip(entries).map(|(number, Entry { key, content, .. })| {
         let key = key.ok_or_else(|| format!("entry {number} has no key"))?;
         let content = content.map_err(|reason| format!("{key:?} {reason}"))?;
         Ok((key, content))
@@ -258,7 +264,7 @@ fn read<'a>(path: &Path, text: &'a str) -> Result<Backup<'a>, BackupError> {
         }
         keys.insert(key, content);
     }
-    Ok(Backup { keys, redis })
+    Ok(Backup { keys, redis, index })
 }
 
 /// Returns a field of an entry. Consul's export has names in lower case, its HTTP API capitalizes them.
@@ -286,12 +292,12 @@ fn parse_entry(entry: &Value) -> Result<KeyContent, &'static str> {
         value => value.as_str().and_then(|value| BASE64_STANDARD.decode(value).ok()),
     };
     let value = value.ok_or("has a value that is not in Base64")?.into();
-    let flags = flags(field(entry, "flags")).ok_or("has flags that are no whole number")?;
+    let flags = whole_number(field(entry, "flags")).ok_or("has flags that are no whole number")?;
     Ok(KeyContent { value, flags, owner })
 }
 
-/// Parses flags in the forms that other programs write after reading a backup: 42, 42.0 or "42".
-fn flags(value: &Value) -> Option<u64> {
+/// Parses a number in the forms that other programs write after reading a backup: 42, 42.0 or "42".
+fn whole_number(value: &Value) -> Option<u64> {
     /// Above this value, a float cannot represent every integer.
     const FLOAT_MAX: f64 = 9_007_199_254_740_992.0;
     match value {
@@ -317,10 +323,17 @@ pub(crate) fn restore(
 ) -> Result<(), BackupError> {
     let mut progress = RestoreProgress::start().map_err(BackupError::Signals)?;
     let text = read_text(path)?;
-    let Backup { keys, redis } = read(path, &text)?;
+    let Backup { keys, redis, index } = read(path, &text)?;
     let keys_len: usize = keys.iter().map(|(key, content)| key.len() + content.value.len()).sum();
     progress.set_expected(keys_len + redis.as_ref().map_or(0, DataSnapshot::writes_len));
     let turn = Turn::take(client).map_err(RestoreError::Unseen)?;
+    // The tokens come first, because clients may take locks as soon as they find their keys.
+    let tokens_refused = match redis_data::raise_tokens(client, index) {
+        Ok(()) => None,
+        // A cell with a server of an older release can still be restored, and so can a part of the keys with a token for it.
+        Err(refusal @ ClientError::Refused { .. }) => Some(refusal),
+        Err(error) => return Err(RestoreError::Unseen(error).into()),
+    };
     let mut cell = DataRestorer { client, progress: &progress, turn: &turn };
     let plan = match redis {
         Some(redis) => {
@@ -348,6 +361,13 @@ pub(crate) fn restore(
     let Restored { keys, held, ended, free } = restored?;
     turn.finish();
     progress.finish();
+    if let Some(refusal) = tokens_refused {
+        tell(format_args!(
+            "kv-demo: new fencing tokens may be lower than those of the backup's cell. To raise them, repeat the restore with a \
+             token for all keys, once all servers run this release. The cell said: {}",
+            escape(&refusal.to_string())
+        ));
+    }
     if is_json {
         let summary = json!({ "keys": keys, "redis_keys": redis_keys, "held": held, "ended": ended, "free": free });
         return Ok(writeln!(out, "{}", escape_json(&summary.to_string()))?);

@@ -62,6 +62,11 @@ pub(crate) fn download(client: &Client, query: &str) -> Result<Download, ClientE
     client.download(&format!("{PATH}?{query}"))
 }
 
+/// Raises the cell's fencing tokens above those of the backup's cell. `index` is the highest index in the backup.
+pub(crate) fn raise_tokens(client: &Client, index: u64) -> Result<(), ClientError> {
+    client.ask_path("PUT", &format!("{PATH}?restore={index}"), "").map(drop)
+}
+
 /// Restores the data of Redis' clients over HTTP.
 pub(crate) struct DataRestorer<'a> {
     pub(crate) client: &'a Client,

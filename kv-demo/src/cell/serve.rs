@@ -193,6 +193,13 @@ pub(crate) enum CellError {
     },
 }
 
+impl CellError {
+    /// Returns whether the server refuses every start with its data directory, so that a supervisor should give up.
+    pub(crate) const fn was_second_cell(&self) -> bool {
+        matches!(self, Self::Serve(ServeError::WasSecondCell(_)))
+    }
+}
+
 /// Runs a server until a signal stops it.
 pub(crate) fn run(setup: &CellSetup) -> Result<(), CellError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

@@ -223,6 +223,17 @@ plain! {
     u128: put_u128 u128;
 }
 
+/// Encoded in two's complement.
+impl Form for i64 {
+    fn write(value: &Self, out: &mut Vec<u8>) {
+        out.put_u64(value.cast_unsigned());
+    }
+
+    fn read(reader: &mut Reader<'_>, what: &'static str) -> Read<Self> {
+        reader.u64(what).map(u64::cast_signed)
+    }
+}
+
 /// Encoded as seconds, then nanoseconds.
 impl Form for Duration {
     fn write(value: &Self, out: &mut Vec<u8>) {

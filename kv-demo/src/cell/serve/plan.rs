@@ -12,7 +12,7 @@ use kv_status::member_role::ROTATES_KEYS;
 use rumormill::NodeName;
 use rumormill_coord::http::AccessToken;
 use rumormill_coord::redis::{Password, ServerConfig};
-use rumormill_coord::serve::{HTTP, REDIS, ServeError, check_tags};
+use rumormill_coord::serve::{HTTP, REDIS, ServeError, check_tags, second_cell};
 use rumormill_tokio::NodeOptions;
 
 use super::{CellError, CellSetup, WanSetup};
@@ -34,6 +34,7 @@ impl std::fmt::Debug for Plan {
 
 impl Plan {
     pub(super) fn new(setup: &CellSetup) -> Result<Self, CellError> {
+        second_cell::check(&setup.data_dir)?;
         let token = setup.http_token.text()?.map(|text| AccessToken::new(&text)).transpose()?;
         let password = setup.resp_password.text().map_err(CellError::Password)?;
         let password = password.map(|text| Password::new(text.as_bytes()));

@@ -16,7 +16,7 @@ impl Cell {
             let (membership, state) = storage::unpack_payload(&payload);
             self.membership.replace(membership);
             (self.state, self.applied) = (state, snapshot.get_metadata().index);
-            self.time_received_at = self.now;
+            self.clock.on_time_received(self.now, snapshot.get_metadata().term);
             (self.bytes_since_snapshot, self.bytes_since_disk_snapshot) = (0, 0);
             self.disk_snapshot_bytes = self.state.bytes();
             self.writes.on_snapshot();
@@ -88,7 +88,7 @@ impl Cell {
                 _ => self.state.apply(index, &entry, &mut events),
             };
             if let Command::RedisWrites(writes) = &entry.command {
-                self.time_received_at = self.now;
+                self.clock.on_time_received(self.now, term);
                 let writes =
                     RedisWrites { writes: writes.writes.clone(), answers: Vec::new(), ..*writes };
                 self.outputs.push_back(Output::RedisWrites(index, writes));

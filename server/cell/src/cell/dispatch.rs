@@ -35,6 +35,12 @@ impl Cell {
             {
                 Some(self.saves.refusal())
             }
+            _ if self
+                .awaited_cell()
+                .is_some_and(|(_, founder)| !self.membership.is_alive(founder)) =>
+            {
+                Some(RequestError::FounderGone)
+            }
             _ if !self.serves_cell() => Some(RequestError::NotFounded),
             ClientRequest::Read { freshness: Freshness::Local, until: Some(change) } => {
                 if !self.reads.watch(&self.state, caller, change, Freshness::Local) {

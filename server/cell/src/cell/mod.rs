@@ -35,6 +35,7 @@
 mod apply;
 mod blocked_clients;
 mod blocking_commands;
+mod clock;
 mod dispatch;
 mod forks;
 mod founding;
@@ -161,8 +162,7 @@ pub struct Cell {
     speculation: Option<SpeculativeState>,
     runner: Runner,
     audience: Option<Arc<dyn Audience>>,
-    /// Local time at which this server last applied an entry that carries the cell's clock.
-    time_received_at: Instant,
+    clock: clock::ServerClock,
     renewals: BTreeMap<u64, Renewal>,
     last_renewal: u64,
     /// Timers for session TTLs and lock-delays. Present while this server leads and has applied all earlier terms.
@@ -212,6 +212,7 @@ impl Cell {
     pub fn open(now: Instant, settings: Settings, saved: Saved) -> Result<Self, Malformed> {
         let stored = storage::open(saved)?;
         let applied = stored.log.newest_snapshot().get_metadata().index;
+        let clock = clock::ServerClock::new(now, stored.log.newest_snapshot().get_metadata().term);
         let (membership, state) =
             stored.payload.as_ref().map(storage::unpack_payload).unwrap_or_default();
         // This process uses 65 536 consecutive client IDs: the lower half for writes, the upper half for
@@ -244,7 +245,7 @@ impl Cell {
             speculation: None,
             runner: Runner::default(),
             audience: None,
-            time_received_at: now,
+            clock,
             renewals: BTreeMap::new(),
             last_renewal: first_number,
             leases: None,
@@ -439,7 +440,10 @@ impl Cell {
             self.runner.load_scripts(self.state.data().scripts.iter());
             self.membership.reset_health();
             self.node_absences.clear();
+            // Reads wait for this entry.
+            self.log_time();
         }
+        self.watch_clock();
     }
 
     fn reply(&mut self, id: CallId, result: Result<ClientResponse, RequestError>) {

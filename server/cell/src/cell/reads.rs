@@ -251,6 +251,9 @@ fn remove<K: Ord>(watches: &mut BTreeMap<K, BTreeSet<CallId>>, name: &K, id: Cal
 impl Cell {
     /// Answers all reads that are allowed now. Returns `false` if there were none.
     pub(super) fn complete_reads(&mut self) -> bool {
+        if self.awaits_time() {
+            return false;
+        }
         let ready = self.reads.take_ready(self.applied);
         let is_any = !ready.is_empty();
         for read in ready {

@@ -12,7 +12,7 @@ use crate::state::State;
 
 /// Number of log indexes that the new cell skips.
 ///
-/// The lost servers may have granted locks in entries that the survivor never received. A fencing token is a log index,
+/// The lost servers may have granted locks in entries that the survivor never received. A fencing token is at least a log index,
 /// and the new cell's tokens must be greater than all of those. No cell writes this many entries in years. Thousands of
 /// such gaps fit below 2⁵³, where clients that parse numbers as floats lose precision.
 const INDEX_GAP: u64 = 1 << 40;
@@ -83,11 +83,12 @@ impl Remains {
 
     /// Returns the disk write that creates a new cell with this data, with `founder` as its only member.
     ///
-    /// `founder` must be a new server ID, because the lost servers know the old ID.
+    /// `founder` must be a new server ID, because the lost servers know the old ID. `unix_us` is the Unix time in
+    /// microseconds.
     #[must_use]
-    pub fn found(self, cell: u128, founder: ServerId) -> DiskWrite {
+    pub fn found(self, cell: u128, founder: ServerId, unix_us: u64) -> DiskWrite {
         let Cell { settings, mut state, applied, membership: lost, .. } = self.cell;
-        state.move_to(applied + INDEX_GAP);
+        state.move_to(applied + INDEX_GAP, unix_us);
         let mut membership = Membership::default();
         lost.names.keys().for_each(|&server| membership.mark_removed(server));
         let name = lost.names.get(&settings.id).cloned();

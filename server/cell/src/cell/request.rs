@@ -178,6 +178,13 @@ pub enum RequestError {
     /// The server does not belong to a cell yet.
     #[error("this server does not belong to a cell yet: it waits for other servers")]
     NotFounded,
+    /// The server has accepted an invitation to a cell, and the server that sent it is not running.
+    #[error(
+        "this server does not belong to a cell yet: it waits for the server that invited it, which may have started the cell. \
+         Start that server with its old --data-dir. If its disk is lost, stop all servers that wait for it, remove their \
+         --data-dir, and start them again"
+    )]
+    FounderGone,
     /// The server has stopped.
     #[error("this server has stopped")]
     Stopped,

@@ -25,6 +25,7 @@ use rumormill_redis::data::{Context, Dataset, sweep, upgrade};
 use rumormill_redis::reply::Fault;
 
 use super::blocked_clients::{BlockedClient, BlockedClients, Unblocked};
+use super::clock::LeaderClock;
 use super::message::{FORWARDED_MAX, MessageBody};
 use super::proposal::{Proposal, SpeculativeData};
 use super::reads::PendingRead;
@@ -38,9 +39,6 @@ use crate::state::RedisData;
 
 /// Maximum number of expired keys that are deleted at once.
 const EXPIRED_MAX: usize = 1_000;
-/// Interval at which the leader logs the cell's time while any key has a TTL. If all servers restart, the cell's clock
-/// resumes from the last logged time, so it goes back by at most this interval.
-const LOG_TIME_EVERY: Duration = Duration::from_secs(10);
 /// Time for which a new leader collects blocked clients without serving them. Servers report their clients in any
 /// order, and the client that has waited longest must be served first.
 const COLLECT_FOR: Duration = Duration::from_millis(300);
@@ -55,9 +53,7 @@ const ADMITTED_MAX: usize = 1_000;
 pub(super) struct SpeculativeState {
     term: u64,
     data: SpeculativeData,
-    /// Reference point of the cell's clock: a local instant, and the cell's time at that instant in milliseconds.
-    clock: (Instant, u64),
-    time_logged_at: Instant,
+    pub(super) clock: LeaderClock,
     /// Index of the last entry that this leader has proposed.
     last_proposed: u64,
     /// Data after each proposed entry, by index.
@@ -97,11 +93,6 @@ impl SpeculativeState {
         let is_next =
             term == self.term && self.datasets.front().is_some_and(|first| first.0 == index);
         is_next.then(|| self.datasets.pop_front()).flatten().map(|(_, dataset)| dataset)
-    }
-
-    fn now_ms(&self, now: Instant) -> u64 {
-        let passed = now.saturating_since(self.clock.0).as_millis();
-        self.data.now_ms.max(self.clock.1.saturating_add(u64::try_from(passed).unwrap_or(0)))
     }
 
     /// Returns the requests to execute now.
@@ -179,22 +170,13 @@ impl Cell {
             .then(|| (self.state.data().dataset.clone(), self.time_ms()))
     }
 
-    /// Estimates the cell's time. The result stays before the next expiry, because only a log entry may expire a key.
-    fn time_ms(&self) -> u64 {
-        let RedisData { now_ms, dataset, .. } = self.state.data();
-        let passed = self.now.saturating_since(self.time_received_at).as_millis();
-        let now = now_ms.saturating_add(u64::try_from(passed).unwrap_or(0));
-        dataset.next_end(*now_ms).map_or(now, |end| now.min(end - 1))
-    }
-
     pub(super) fn begin_speculation(&self) -> SpeculativeState {
         let RedisData { now_ms, dataset, .. } = self.state.data();
         let random = (seed_half(self.settings.seed, 0) >> 64) as u64 ^ self.consensus.term();
         SpeculativeState {
             term: self.consensus.term(),
             data: SpeculativeData { dataset: dataset.clone(), now_ms: *now_ms, random },
-            clock: (self.time_received_at, *now_ms),
-            time_logged_at: self.now,
+            clock: self.start_leader_clock(),
             last_proposed: 0,
             datasets: VecDeque::new(),
             client_sessions: BTreeMap::new(),
@@ -210,11 +192,11 @@ impl Cell {
     pub(super) fn log_time(&mut self) {
         let Some(speculation) = &self.speculation else { return };
         let ends = speculation.data.dataset.next_end(0);
-        let is_due = speculation.time_logged_at + LOG_TIME_EVERY <= self.now;
-        let logs_time = ends.is_some_and(|end| is_due || end <= speculation.now_ms(self.now));
+        let logs_time = ends.is_some_and(|end| speculation.clock.needs_entry(self.now, end));
         if logs_time || speculation.queue.next_deadline().is_some_and(|end| end <= self.now) {
             self.execute_and_propose(Vec::new(), logs_time);
         }
+        self.log_clock_lag();
     }
 
     /// Executes pending requests, once this server has applied all entries of earlier terms.
@@ -222,6 +204,9 @@ impl Cell {
         let Some(speculation) = &mut self.speculation else { return };
         let requests = speculation.admit(self.now, take(&mut self.pending_batches));
         if !requests.is_empty() && self.state.level() >= REDIS_LEVEL {
+            // The wall-clock time of the cell's first Redis request starts the cell's clock.
+            speculation.clock.start_once(self.now, requests[0].1.batch.wall_ms);
+            self.log_clock_lag();
             self.execute_and_propose(requests, false);
         }
     }
@@ -234,13 +219,8 @@ impl Cell {
 
     fn execute_and_propose(&mut self, requests: Vec<(ServerId, BatchRequest)>, logs_time: bool) {
         let Some(mut speculation) = self.take_speculation() else { return };
-        if speculation.clock.1 == 0 {
-            // This is the cell's first Redis request, so its wall-clock time starts the cell's clock.
-            let wall_ms = requests.first().map_or(0, |(_, request)| request.batch.wall_ms).max(1);
-            speculation.clock = (self.now, wall_ms);
-        }
         let before = speculation.data.clone();
-        speculation.data.now_ms = speculation.now_ms(self.now);
+        speculation.data.now_ms = speculation.clock.time_ms(self.now);
         let mut proposal = self.execute(&mut speculation, requests);
         if logs_time || !(proposal.writes.is_empty() && proposal.replies.is_empty()) {
             proposal.end_entry(&speculation.data);
@@ -256,7 +236,7 @@ impl Cell {
                 });
             }
         } else if self.consensus.propose(proposal.entries) {
-            speculation.time_logged_at = self.now;
+            speculation.clock.on_logged(self.now);
             speculation.last_proposed = self.consensus.log_end().1;
             let before_first = speculation.last_proposed - count as u64;
             let datasets = proposal.datasets.into_iter();

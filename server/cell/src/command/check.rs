@@ -6,8 +6,9 @@
 use bytes::Bytes;
 
 use super::{
-    Command, DATED_LEVEL, KEY_MAX, LOCK_DELAY_MAX, NAME_MAX, OPS_MAX, Op, REDIS_LEVEL, Refusal,
-    SCRIPT_MAX, SessionSpec, TTL_MAX, TXN_BYTES_MAX, Timer, VALUE_MAX,
+    Command, DATED_LEVEL, FENCING_LEVEL, KEY_MAX, LOCK_DELAY_MAX, NAME_MAX, OPS_MAX, Op,
+    REDIS_LEVEL, Refusal, SCRIPT_MAX, SessionSpec, TOKEN_FLOOR_MAX, TTL_MAX, TXN_BYTES_MAX, Timer,
+    VALUE_MAX,
 };
 
 /// All messages of [`Refusal::TooMuch`]. Snapshots store a message as its index in this list, so only append to it.
@@ -61,8 +62,9 @@ impl Command {
     pub fn level(&self) -> usize {
         match self {
             Self::RaiseVersion(level) => *level,
-            // No client may submit this command. The leader creates it, and checks the version itself.
-            Self::RedisWrites(_) => usize::MAX,
+            // No client may submit these commands. The leader creates them, and checks the version itself.
+            Self::RedisWrites(_) | Self::ClockLag(_) => usize::MAX,
+            Self::RaiseTokens(_) => FENCING_LEVEL,
             Self::StoreScript(_) => REDIS_LEVEL,
             Self::Dated { .. } => DATED_LEVEL,
             Self::Txn(ops) => usize::from(check_txn(ops, &LIMITS_FIRST).is_err()),
@@ -92,7 +94,9 @@ impl Command {
             Self::StopWaiting { key, .. } | Self::TimerExpired(Timer::LockDelay { key, .. }) => {
                 within(key.len(), KEY_MAX, KEY)
             }
+            Self::RaiseTokens(floor) => within(*floor, TOKEN_FLOOR_MAX, OTHER),
             Self::EndSession(..)
+            | Self::ClockLag(_)
             | Self::TimerExpired(Timer::Session(_))
             | Self::RaiseVersion(_)
             | Self::RedisWrites(_) => Ok(()),

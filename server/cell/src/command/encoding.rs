@@ -70,6 +70,8 @@ form!(impl enum Command {
     6 => RedisWrites(wrote: RedisWrites),
     7 => StoreScript(script: Option<Script>),
     8 => Dated { after: u64, command: DatedCommand },
+    9 => RaiseTokens(floor: u64),
+    10 => ClockLag(lag_ms: i64),
 });
 
 /// The command inside [`Command::Dated`].

@@ -49,7 +49,7 @@ pub(crate) use self::watched::encode_watched;
 ///
 /// Servers announce their supported level by gossip. When all servers support a higher level, the leader raises the
 /// cell's level with a log entry.
-pub const LEVEL: usize = 4;
+pub const LEVEL: usize = 5;
 /// Lowest level at which a cell serves Redis clients.
 pub const REDIS_LEVEL: usize = 2;
 /// Level at which the leader [upgrades](rumormill_redis::data::upgrade) the Redis data to the format that supports
@@ -57,6 +57,9 @@ pub const REDIS_LEVEL: usize = 2;
 pub const FUNCTIONS_LEVEL: usize = 3;
 /// Lowest level that allows [`Command::Dated`], and thus lets nodes retry writes.
 pub const DATED_LEVEL: usize = 4;
+/// Lowest level that allows [`Command::RaiseTokens`] and [`Command::ClockLag`], and at which the deletion of a locked key
+/// starts a lock-delay.
+pub const FENCING_LEVEL: usize = 5;
 
 /// Maximum length of a key in bytes.
 pub const KEY_MAX: usize = 1_024;
@@ -76,6 +79,9 @@ pub const NAME_MAX: usize = 255;
 pub const TTL_MAX: Duration = Duration::from_secs(86_400);
 /// Maximum lock-delay.
 pub const LOCK_DELAY_MAX: Duration = Duration::from_secs(60);
+/// Highest value to which the fencing tokens can be raised: the Unix time of the year 2112 in microseconds. As many tokens
+/// again fit below 2⁵³, where clients that parse numbers as floats lose precision.
+pub const TOKEN_FLOOR_MAX: Token = 1 << 52;
 
 /// Random identifier of a client's session, chosen by the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -123,6 +129,10 @@ pub enum Command {
         /// A transaction, or the opening of a session.
         command: Box<Self>,
     },
+    /// Makes all later fencing tokens greater than this one, so that they exceed those of a cell that was lost.
+    RaiseTokens(Token),
+    /// Records by how many milliseconds the cell's clock is behind the leader's wall clock. Proposed only by the leader.
+    ClockLag(i64),
 }
 
 /// Writes to the Redis data. Large writes are split over several entries and applied with the last entry.
@@ -209,6 +219,8 @@ pub enum Op {
     },
     /// Deletes a key and its lock. If sessions wait for the lock, the next session gets the lock, and the key is
     /// created again. Deleting a missing key succeeds, also under the condition `Modified`.
+    ///
+    /// A holder's lock-delay applies, unless this step or an earlier one checks that holder's [token](Condition::Token).
     Delete(Bytes, Condition),
     /// Deletes all keys with this prefix.
     DeleteTree(Bytes),
@@ -296,8 +308,8 @@ pub struct Record {
     pub owner: Option<SessionId>,
 }
 
-/// A lock's fencing token: the index of the log entry that granted the lock. Tokens therefore increase across all locks
-/// of the cell.
+/// A lock's fencing token: the index of the log entry that granted the lock, plus an offset that only
+/// [grows](Command::RaiseTokens). Tokens therefore increase across all locks of the cell.
 pub type Token = u64;
 
 /// Result of an entry.

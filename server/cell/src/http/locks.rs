@@ -117,11 +117,10 @@ impl LockInfo {
             is_shared: record.as_ref().is_some_and(|record| record.lock == Some(LockMode::Read)),
             held: holders.len(),
             waiting: queue.len(),
-            // A fencing token is the index of the entry that granted the lock.
             holders: holders
                 .iter()
                 .take(SESSIONS_MAX)
-                .map(|&(id, token)| describe(id, token))
+                .filter_map(|&(id, _)| Some(describe(id, state.granted_at(key, id)?)))
                 .collect(),
             queue: queue
                 .iter()

@@ -22,9 +22,10 @@ use super::request::ApiRequest;
 use super::streamed_body::stream;
 use crate::backup::{self, ESTIMATE_HEADER, KEYS_HEADER, REDIS_KEYS_HEADER, RedisWriter};
 use crate::cell::Cell;
-use crate::command::{APPLY_WRITES, Batch, BatchStep, Record, Watched};
+use crate::cell::request::RequestError;
+use crate::command::{APPLY_WRITES, Batch, BatchStep, Command, Record, TOKEN_FLOOR_MAX, Watched};
 use crate::restore::KeyContent;
-use crate::serve::wall_ms;
+use crate::serve::{wall_ms, wall_us};
 
 /// Maximum length of the body in bytes: the longest command in base64, with its JSON.
 const BODY_MAX: usize = 2 * COMMAND_LEN_MAX;
@@ -87,9 +88,31 @@ struct RestorePart<'a> {
     writes: &'a str,
 }
 
-/// Applies a part of a backup, and responds with the new version.
+/// Raises the fencing tokens above all that the backup's cell can have granted. `index` is the highest index in the backup.
+///
+/// That cell may have run long after the backup. But no cell writes an entry in every microsecond, so its tokens have not
+/// overtaken the Unix time in microseconds.
+async fn raise_tokens(request: ApiRequest<'_>, index: u64) -> Result<Response, HttpError> {
+    let floor = index.max(wall_us());
+    if floor > TOKEN_FLOOR_MAX {
+        return Err(HttpError::bad_request(format!(
+            "fencing tokens cannot be raised to {floor}: check the backup's indexes and this server's clock"
+        )));
+    }
+    request.client.record_change(&[]);
+    match request.api.handle.write(Command::RaiseTokens(floor), None).await {
+        Ok(_) => Ok(json(&true)),
+        // The cell has a server of an older release, so the client need not try the other servers.
+        Err(RequestError::Refused(why)) => Err(HttpError::new(StatusCode::CONFLICT, why)),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Applies a part of a backup, and responds with the new version. With `?restore`, begins a restore instead.
 pub(super) async fn import(mut request: ApiRequest<'_>) -> Result<Response, HttpError> {
-    request.params(&[])?;
+    if let Some(index) = request.params(&["restore"])?.optional_number("restore")? {
+        return raise_tokens(request, index).await;
+    }
     let body = request.read_body(BODY_MAX).await?;
     let part: RestorePart<'_> = serde_json::from_slice(&body).map_err(|error| {
         HttpError::bad_request(format!(

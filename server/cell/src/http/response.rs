@@ -20,9 +20,10 @@ impl From<RequestError> for HttpError {
             RequestError::NoMajority | RequestError::LeftBehind | RequestError::Stopped => {
                 RefusalCode::OutcomeUnknown
             }
-            RequestError::Busy | RequestError::NotFounded | RequestError::Refused(_) => {
-                RefusalCode::ServerUnable
-            }
+            RequestError::Busy
+            | RequestError::NotFounded
+            | RequestError::FounderGone
+            | RequestError::Refused(_) => RefusalCode::ServerUnable,
         };
         Self::internal(error.to_string()).with_refusal_code(code)
     }

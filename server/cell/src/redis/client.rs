@@ -165,6 +165,11 @@ impl<'a> Client<'a> {
         {
             found = Err(fault);
         }
+        if found.as_ref().is_ok_and(|command| command.name == "ping")
+            && let Err(error) = self.check_founded().await
+        {
+            found = Err(read_error(error));
+        }
         match self.session.admit(found, &words) {
             Ok(command) => self.execute(command, words).await,
             Err(reply) => self.reply(Ok(reply)),
@@ -385,6 +390,17 @@ impl<'a> Client<'a> {
         if !self.shared.is_redis_supported.load(Ordering::Relaxed) {
             self.read_dataset().await?;
             self.shared.is_redis_supported.store(true, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Fails while commands on keys would answer `LOADING`, so that a probe with `PING` holds clients back.
+    async fn check_founded(&self) -> Result<(), RequestError> {
+        // A Sentinel has no data to load.
+        if self.sentinel_port.is_none() && !self.shared.is_founded.load(Ordering::Relaxed) {
+            let cell = self.shared.handle.read(Freshness::Local, None, Cell::cell).await?;
+            cell.ok_or(RequestError::NotFounded)?;
+            self.shared.is_founded.store(true, Ordering::Relaxed);
         }
         Ok(())
     }

@@ -14,7 +14,7 @@ pub(super) fn read_error(error: RequestError) -> reply::Fault {
             return reply::Fault::new("CLUSTERDOWN", line);
         }
         RequestError::Busy | RequestError::LeftBehind => "TRYAGAIN",
-        RequestError::NotFounded | RequestError::Stopped => "LOADING",
+        RequestError::NotFounded | RequestError::FounderGone | RequestError::Stopped => "LOADING",
         RequestError::Refused(_) => "ERR",
     };
     reply::Fault::new(code, error.to_string())

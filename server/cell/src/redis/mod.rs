@@ -138,6 +138,8 @@ struct SharedState {
     started_at: Instant,
     /// Set once all servers are known to support Redis commands. The log's level never decreases.
     is_redis_supported: AtomicBool,
+    /// Set once this server is known to belong to a cell.
+    is_founded: AtomicBool,
     stats: Arc<CommandStats>,
     /// Memory use per client.
     memory: Mutex<ClientMemory>,
@@ -283,6 +285,7 @@ pub fn serve(
         fsync: server.fsync,
         started_at: Instant::now(),
         is_redis_supported: AtomicBool::new(false),
+        is_founded: AtomicBool::new(false),
         stats: Arc::clone(server.stats()),
         memory: Mutex::new(ClientMemory::new(CLIENT_MEMORY_MAX)),
         next_seed: AtomicU64::new(u64::from_be_bytes(entropy()?)),

@@ -212,7 +212,7 @@ mod tests {
         let mut other = TcpStream::connect(port.addr()).await.unwrap();
         let confirmation = "*3\r\n$9\r\nsubscribe\r\n$4\r\nnews\r\n:1\r\n";
         expect_reply(&mut subscriber, "SUBSCRIBE news", confirmation).await;
-        expect_reply(&mut other, "PING", "+PONG\r\n").await;
+        expect_reply(&mut other, "SELECT 0", "+OK\r\n").await;
         {
             // Delivery needs this lock for the first whole write, so the queue is certain to overflow.
             let _topics = server.pubsub().topics();
@@ -222,7 +222,7 @@ mod tests {
             }
         }
         assert_eq!(timeout(TIMEOUT, subscriber.read(&mut [0])).await.unwrap().unwrap(), 0);
-        expect_reply(&mut other, "PING", "+PONG\r\n").await;
+        expect_reply(&mut other, "SELECT 0", "+OK\r\n").await;
         port.close().await;
         server.stop().await;
     }

@@ -15,6 +15,7 @@ use rumormill::codec::{Malformed, Reader, Write as _};
 use rumormill_net::entropy;
 use thiserror::Error;
 
+use super::wall_us;
 use crate::ServerId;
 use crate::cell::Remains;
 use crate::disk::{self, Disk, DiskError, Fsync};
@@ -129,7 +130,8 @@ impl Survivor {
         let server = ServerId(u64::from_be_bytes(entropy().map_err(no_entropy)?).max(1));
         let mut number = Vec::new();
         number.put_u64(server.0);
-        let mut save = remains.found(u128::from_be_bytes(entropy().map_err(no_entropy)?), server);
+        let cell = u128::from_be_bytes(entropy().map_err(no_entropy)?);
+        let mut save = remains.found(cell, server, wall_us());
         save.metadata.push((MetadataKey::Server, number));
         disk.write(DiskWrite { number: 1, ..save });
         let outcome = loop {

@@ -8,7 +8,7 @@ use super::lock_state::{Hold, LockDelay, LockRequest, LockState, ValueUpdate};
 use super::recent::RecentItems;
 use super::records::KeyNode;
 use super::{DELETIONS_MAX, State};
-use crate::command::{Event, SessionId};
+use crate::command::{Event, SessionId, Token};
 
 /// Maximum size of a state in bytes, as counted by [`State::bytes`].
 pub(super) const BYTES_MAX: usize = 1 << 30;
@@ -26,9 +26,13 @@ pub(super) struct EntryUpdate<'a> {
     pub(super) acquired: BTreeSet<Bytes>,
     /// Keys whose locks may have become available to queued sessions.
     ///
-    /// Each queue is served only once, in `finish`. The fencing token is the entry's index, so granting a lock twice in
+    /// Each queue is served only once, in `finish`. The fencing token follows from the entry's index, so granting a lock twice in
     /// one entry would give two writers the same token.
     pub(super) freed: BTreeSet<Bytes>,
+    /// The fencing tokens that the entry has checked, each with its key.
+    pub(super) checked_tokens: BTreeSet<(Bytes, Token)>,
+    /// The entry's effects so far, which are reported only if the entry is not rolled back.
+    pub(super) events: Vec<Event>,
     /// Number of bytes by which the records in the reply may still grow.
     pub(super) reply_budget: usize,
     /// Previous values, in the order of the changes.
@@ -40,6 +44,7 @@ enum Undo {
     Node(Bytes, Option<KeyNode>),
     Hold(Bytes, SessionId, Option<Hold>),
     Request(Bytes, u64, Option<LockRequest>),
+    Delay(Bytes, Option<LockDelay>),
 }
 
 impl<'a> EntryUpdate<'a> {
@@ -49,6 +54,8 @@ impl<'a> EntryUpdate<'a> {
             index,
             acquired: BTreeSet::new(),
             freed: BTreeSet::new(),
+            checked_tokens: BTreeSet::new(),
+            events: Vec::new(),
             reply_budget,
             undo: Vec::new(),
         }
@@ -83,6 +90,12 @@ impl<'a> EntryUpdate<'a> {
         before
     }
 
+    /// Sets or removes a lock's lock-delay.
+    pub(super) fn put_delay(&mut self, key: &Bytes, delay: Option<LockDelay>) {
+        let before = self.state.put_delay(key, delay);
+        self.undo.push(Undo::Delay(key.clone(), before));
+    }
+
     /// Applies the value that came with a lock request or a release. Creates the key if missing.
     pub(super) fn apply_update(&mut self, key: &Bytes, update: ValueUpdate, is_newly_locked: bool) {
         let before = self.state.nodes.get(key).cloned();
@@ -111,6 +124,7 @@ impl<'a> EntryUpdate<'a> {
                 Undo::Request(key, position, request) => {
                     drop(self.state.put_request(&key, position, request));
                 }
+                Undo::Delay(key, delay) => drop(self.state.put_delay(&key, delay)),
             }
         }
     }
@@ -118,8 +132,9 @@ impl<'a> EntryUpdate<'a> {
     /// Grants free locks to waiting sessions, and reports all changed keys.
     pub(super) fn finish(mut self, events: &mut Vec<Event>) {
         while let Some(key) = self.freed.pop_first() {
-            self.grant_to_waiting(&key, events);
+            self.grant_to_waiting(&key);
         }
+        events.append(&mut self.events);
         let mut changed: Vec<_> = self.undo.into_iter().filter_map(Undo::changed_key).collect();
         changed.sort_unstable();
         changed.dedup();
@@ -148,7 +163,7 @@ impl Undo {
     fn changed_key(self) -> Option<Bytes> {
         match self {
             Self::Node(key, _) => Some(key),
-            Self::Hold(..) | Self::Request(..) => None,
+            Self::Hold(..) | Self::Request(..) | Self::Delay(..) => None,
         }
     }
 }

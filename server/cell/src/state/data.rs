@@ -21,6 +21,8 @@ const PARTS_MAX: usize = 1 << 20;
 pub(crate) struct RedisData {
     /// Replicated clock in Unix milliseconds, by which keys expire.
     pub(crate) now_ms: u64,
+    /// Milliseconds by which `now_ms` is behind the leader's wall clock while the cell runs, if a leader has logged that.
+    pub(crate) lag_ms: Option<i64>,
     pub(crate) dataset: Dataset,
     pub(crate) scripts: Scripts,
     /// The parts received so far of writes that span several log entries. They are applied with the last part.

@@ -29,6 +29,8 @@ pub(super) struct LockState {
 pub(super) struct Hold {
     pub(super) mode: LockMode,
     pub(super) token: Token,
+    /// Index of the entry that granted the lock.
+    pub(super) granted_at: u64,
 }
 
 /// Request of a waiting session.

@@ -3,9 +3,19 @@
 use bytes::Bytes;
 use core::time::Duration;
 
+use super::State;
 use super::change::EntryUpdate;
 use super::lock_state::{Hold, LockDelay, LockRequest, LockState, QUEUE_MAX, ValueUpdate};
-use crate::command::{Answer, Event, LockMode, Refusal, SessionId, Timer, Token, check};
+use crate::command::{
+    Answer, Event, FENCING_LEVEL, LockMode, Refusal, SessionId, Timer, Token, check,
+};
+
+impl State {
+    /// Returns the index of the entry that gave a session the lock that it holds.
+    pub(crate) fn granted_at(&self, key: &Bytes, session: SessionId) -> Option<u64> {
+        Some(self.lock(key)?.holders.get(&session)?.granted_at)
+    }
+}
 
 impl EntryUpdate<'_> {
     /// Acquires a lock. If the lock is not available, queues the session if `waits` is set, and fails otherwise.
@@ -58,13 +68,9 @@ impl EntryUpdate<'_> {
             if !self.state.lock(key).is_some_and(is_alone) {
                 return Err(Refusal::Locked);
             }
-            self.put_hold(
-                key,
-                request.session,
-                Some(Hold { mode: request.mode, token: self.index }),
-            );
+            let token = self.hold(key, request.session, request.mode);
             self.apply_update(key, request.update, false);
-            return Ok(self.index);
+            return Ok(token);
         }
         // Retries change nothing.
         if !self.is_applied(key, &request.update) {
@@ -75,10 +81,16 @@ impl EntryUpdate<'_> {
 
     fn grant(&mut self, key: &Bytes, request: LockRequest) -> Token {
         let was_free = self.state.lock(key).is_none_or(|lock| lock.holders.is_empty());
-        let hold = Hold { mode: request.mode, token: self.index };
-        self.put_hold(key, request.session, Some(hold));
+        let token = self.hold(key, request.session, request.mode);
         self.apply_update(key, request.update, was_free);
-        self.index
+        token
+    }
+
+    /// Makes a session a holder of a lock, with a new fencing token.
+    fn hold(&mut self, key: &Bytes, session: SessionId, mode: LockMode) -> Token {
+        let token = self.index.saturating_add(self.state.token_offset);
+        self.put_hold(key, session, Some(Hold { mode, token, granted_at: self.index }));
+        token
     }
 
     /// Releases a lock.
@@ -99,37 +111,57 @@ impl EntryUpdate<'_> {
         Ok(Answer::Ok)
     }
 
+    /// Takes the lock of a deleted key from all its holders.
+    pub(super) fn revoke(&mut self, key: &Bytes) {
+        let Some(lock) = self.state.lock(key) else { return };
+        for (id, Hold { token, .. }) in lock.holders.clone().into_iter() {
+            self.put_hold(key, id, None);
+            // A holder that has sent its token knows of the deletion. Any other holder may still be at work.
+            let is_unaware = !self.checked_tokens.contains(&(key.clone(), token));
+            if self.state.level >= FENCING_LEVEL
+                && is_unaware
+                && let Some(session) = self.state.session(id)
+            {
+                self.start_delay(key, session.spec.lock_delay);
+            }
+        }
+        self.freed.insert(key.clone());
+    }
+
     /// Grants a lock to queued sessions in order, until it reaches a session that must keep waiting.
-    pub(super) fn grant_to_waiting(&mut self, key: &Bytes, events: &mut Vec<Event>) {
+    pub(super) fn grant_to_waiting(&mut self, key: &Bytes) {
         while let Some(position) = self.state.lock(key).and_then(LockState::next_position) {
             if let Some(request) = self.put_request(key, position, None) {
                 let session = request.session;
                 let token = self.grant(key, request);
-                events.push(Event::Granted { key: key.clone(), session, token });
+                self.events.push(Event::Granted { key: key.clone(), session, token });
             }
         }
     }
 
     /// Starts a lock-delay. If one is already running, it restarts with the longer of the two durations. The state has
     /// no clock, so it cannot tell how much of the first delay remains.
-    pub(super) fn start_delay(&mut self, key: &Bytes, duration: Duration, events: &mut Vec<Event>) {
+    pub(super) fn start_delay(&mut self, key: &Bytes, duration: Duration) {
+        if duration.is_zero() {
+            return;
+        }
         let before = self.state.lock(key).and_then(|lock| lock.delay);
         let duration = before.map_or(duration, |before| before.duration.max(duration));
         let since = self.index;
-        self.state.put_delay(key, Some(LockDelay { since, duration }));
+        self.put_delay(key, Some(LockDelay { since, duration }));
         if let Some(LockDelay { since, .. }) = before {
-            events.push(Event::TimerGone(Timer::LockDelay { key: key.clone(), since }));
+            self.events.push(Event::TimerGone(Timer::LockDelay { key: key.clone(), since }));
         }
-        events.push(Event::TimerSet(Timer::LockDelay { key: key.clone(), since }, duration));
+        self.events.push(Event::TimerSet(Timer::LockDelay { key: key.clone(), since }, duration));
     }
 
     /// Ends the lock-delay that began at the log index `since`. Does nothing if a later delay has replaced it.
-    pub(super) fn end_delay(&mut self, key: &Bytes, since: u64, events: &mut Vec<Event>) {
+    pub(super) fn end_delay(&mut self, key: &Bytes, since: u64) {
         let delay = self.state.lock(key).and_then(|lock| lock.delay);
         if delay.is_some_and(|delay| delay.since == since) {
-            self.state.put_delay(key, None);
+            self.put_delay(key, None);
             self.freed.insert(key.clone());
-            events.push(Event::TimerGone(Timer::LockDelay { key: key.clone(), since }));
+            self.events.push(Event::TimerGone(Timer::LockDelay { key: key.clone(), since }));
         }
     }
 }

@@ -13,7 +13,7 @@
 //! | `replies` | stored replies, which deduplicate retries |
 //! | `change` | atomic changes by an entry |
 //! | `recent` | bounded sets of tombstones for deleted keys and ended sessions |
-//! | `relocation` | moving a state into a new cell after disaster recovery |
+//! | `relocation` | indexes and fencing tokens of a cell that replaces a lost one |
 //! | `snapshot` | encoding of a whole state |
 
 mod change;
@@ -59,6 +59,8 @@ pub struct State {
     applied: u64,
     /// Version of the log format in use. All servers of the cell support this version.
     level: usize,
+    /// Difference between a new fencing token and the index of the entry that grants it.
+    token_offset: u64,
     nodes: SharedMap<Bytes, KeyNode>,
     locks: SharedMap<Bytes, Arc<LockState>>,
     sessions: SharedMap<SessionId, Arc<Session>>,
@@ -137,11 +139,11 @@ impl State {
                 }
                 outcome
             }
-            Command::OpenSession(id, spec) => change.open_session(*id, spec, events),
-            Command::EndSession(id, ending) => change.end_session(*id, *ending, events),
+            Command::OpenSession(id, spec) => change.open_session(*id, spec),
+            Command::EndSession(id, ending) => change.end_session(*id, *ending),
             Command::StopWaiting { key, session } => change.leave_queue(key, *session),
             Command::TimerExpired(timer) => {
-                change.on_timer_expired(timer, events);
+                change.on_timer_expired(timer);
                 Outcome::Done(Vec::new())
             }
             Command::RaiseVersion(level) => {
@@ -154,6 +156,14 @@ impl State {
             }
             Command::StoreScript(script) => {
                 change.state.data.scripts.store(script.as_ref());
+                Outcome::Done(Vec::new())
+            }
+            Command::RaiseTokens(floor) => {
+                change.state.raise_tokens(*floor);
+                Outcome::Done(Vec::new())
+            }
+            Command::ClockLag(lag_ms) => {
+                change.state.data.lag_ms = Some(*lag_ms);
                 Outcome::Done(Vec::new())
             }
         };
@@ -218,15 +228,15 @@ impl EntryUpdate<'_> {
     }
 
     /// Handles an expired timer. Ignores cancelled timers.
-    fn on_timer_expired(&mut self, timer: &Timer, events: &mut Vec<Event>) {
+    fn on_timer_expired(&mut self, timer: &Timer) {
         match timer {
             Timer::Session(id) => {
                 let session = self.state.sessions.get(id);
                 if session.is_some_and(|session| session.spec.ttl.is_some()) {
-                    self.end_session(*id, Ending::Expired, events);
+                    self.end_session(*id, Ending::Expired);
                 }
             }
-            Timer::LockDelay { key, since } => self.end_delay(key, *since, events),
+            Timer::LockDelay { key, since } => self.end_delay(key, *since),
         }
     }
 }

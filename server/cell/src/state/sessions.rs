@@ -62,12 +62,7 @@ impl State {
 }
 
 impl EntryUpdate<'_> {
-    pub(super) fn open_session(
-        &mut self,
-        id: SessionId,
-        spec: &SessionSpec,
-        events: &mut Vec<Event>,
-    ) -> Outcome {
+    pub(super) fn open_session(&mut self, id: SessionId, spec: &SessionSpec) -> Outcome {
         let refused = |refusal| Outcome::Refused(vec![(0, refusal)]);
         if self.state.sessions.contains_key(&id) {
             return refused(Refusal::SessionExists);
@@ -82,27 +77,22 @@ impl EntryUpdate<'_> {
         self.state.replies.sessionless.remove(&id.0);
         self.state.sessions.insert(id, Session::new(spec.clone(), self.index).into());
         self.state.sessions_changed_at = self.index;
-        events.push(Event::SessionOpened(id));
+        self.events.push(Event::SessionOpened(id));
         if let Some(ttl) = spec.ttl {
-            events.push(Event::TimerSet(Timer::Session(id), ttl));
+            self.events.push(Event::TimerSet(Timer::Session(id), ttl));
         }
         Outcome::Done(Vec::new())
     }
 
-    pub(super) fn end_session(
-        &mut self,
-        id: SessionId,
-        ending: Ending,
-        events: &mut Vec<Event>,
-    ) -> Outcome {
+    pub(super) fn end_session(&mut self, id: SessionId, ending: Ending) -> Outcome {
         let Some(session) = self.state.sessions.remove(&id).map(Arc::unwrap_or_clone) else {
             return Outcome::Refused(vec![(0, Refusal::NoSession)]);
         };
         let SessionSpec { lock_delay, deletes_locked, .. } = session.spec;
         for key in session.holds {
             let hold = self.put_hold(&key, id, None);
-            if ending != Ending::Closed && !lock_delay.is_zero() {
-                self.start_delay(&key, lock_delay, events);
+            if ending != Ending::Closed {
+                self.start_delay(&key, lock_delay);
             }
             // Only a writer's key is deleted. A reader may share the key with other readers.
             if deletes_locked && hold.is_some_and(|hold| hold.mode == LockMode::Write) {
@@ -122,9 +112,9 @@ impl EntryUpdate<'_> {
         self.state.sessions_changed_at = self.index;
         self.state.ended_sessions.record(id, self.index);
         self.state.remove_client(id.0);
-        events.push(Event::SessionEnded(id, ending));
+        self.events.push(Event::SessionEnded(id, ending));
         if session.spec.ttl.is_some() {
-            events.push(Event::TimerGone(Timer::Session(id)));
+            self.events.push(Event::TimerGone(Timer::Session(id)));
         }
         Outcome::Done(Vec::new())
     }

@@ -18,8 +18,8 @@ use super::sessions::{SESSIONS_MAX, Session};
 use super::{State, data};
 use crate::command::encoding::{Key, Value};
 use crate::command::{
-    Command, HOLDERS_MAX, LEVEL, LOCK_DELAY_MAX, LockMode, Outcome, REDIS_LEVEL, SessionId,
-    SessionSpec,
+    Command, FENCING_LEVEL, HOLDERS_MAX, LEVEL, LOCK_DELAY_MAX, LockMode, Outcome, REDIS_LEVEL,
+    SessionId, SessionSpec,
 };
 use crate::form::{Form, Read, ensure, form, to_bytes};
 use crate::parcel::LongReader;
@@ -38,13 +38,6 @@ form!(
         modified: u64,
         lock_count: u64,
         owner: Option<SessionId>,
-    }
-);
-
-form!(
-    impl struct Hold {
-        mode: LockMode,
-        token: u64,
     }
 );
 
@@ -82,6 +75,9 @@ impl State {
         let start = encode_piece(|out| {
             out.push(VERSION + u8::try_from(self.level).expect("there are few levels"));
             out.put_u64(self.applied);
+            if self.level >= FENCING_LEVEL {
+                <(u64, Option<i64>)>::write(&(self.token_offset, self.data.lag_ms), out);
+            }
             out.put_u64(self.sessions_changed_at);
             out.put_count(self.sessions.len());
         });
@@ -95,13 +91,14 @@ impl State {
             write_recent(out, &self.replies.sessionless, u128::write);
             out.put_count(self.replies.clients.len());
         });
-        let data = (self.level >= REDIS_LEVEL).then_some(self.data);
+        let level = self.level;
+        let data = (level >= REDIS_LEVEL).then_some(self.data);
         let mut pieces = once(start)
             .chain(self.sessions.into_iter().map(session))
             .chain(once(nodes))
             .chain(self.nodes.map_into_iter(node))
             .chain(once(locks))
-            .chain(self.locks.into_iter().flat_map(lock))
+            .chain(self.locks.into_iter().flat_map(move |it| lock(it, level)))
             .chain(once(replies))
             .chain(self.replies.clients.into_iter().flat_map(client))
             .chain(data.into_iter().flat_map(data::into_pieces));
@@ -131,6 +128,10 @@ impl State {
         let level = version.checked_sub(VERSION).map(usize::from);
         let level = level.filter(|&level| level <= LEVEL).ok_or(NEWER)?;
         let mut state = Self { applied: reader.form("applied")?, level, ..Self::default() };
+        let mut lag_ms = None;
+        if level >= FENCING_LEVEL {
+            (state.token_offset, lag_ms) = reader.next(<(u64, Option<i64>)>::read, "offsets")?;
+        }
         state.read_sessions(reader)?;
         state.read_nodes(reader)?;
         state.read_locks(reader)?;
@@ -142,6 +143,7 @@ impl State {
         state.read_replies(reader)?;
         if level >= REDIS_LEVEL {
             state.data = data::read(reader)?;
+            state.data.lag_ms = lag_ms;
         }
         reader.check("snapshot's checksum")?;
         reader.end("snapshot's end")?;
@@ -182,9 +184,9 @@ impl State {
             let key = reader.next(Key::read, "key")?;
             ensure(is_ascending(self.locks.last_key_value(), &key), "order of locks")?;
             for _ in 0..reader.count(HOLDERS_MAX, "holders")? {
-                let (id, hold) = reader.next(<(SessionId, Hold)>::read, "holder")?;
+                let id = reader.next(SessionId::read, "holder")?;
+                let hold = self.read_hold(reader)?;
                 let holders = self.locks.get(&key).and_then(|lock| lock.holders.last_key_value());
-                ensure(hold.token <= self.applied, "index")?;
                 ensure(self.sessions.contains_key(&id) && is_ascending(holders, &id), "holder")?;
                 self.put_hold(&key, id, Some(hold));
             }
@@ -206,6 +208,14 @@ impl State {
             ensure(self.lock(&key).is_some_and(|lock| self.is_valid(&key, lock)), "lock")?;
         }
         Ok(())
+    }
+
+    fn read_hold(&self, reader: &mut LongReader) -> Read<Hold> {
+        let mode = reader.next(LockMode::read, "holder")?;
+        let granted_at = self.read_applied_index(reader)?;
+        let token = if self.level >= FENCING_LEVEL { reader.form("token")? } else { granted_at };
+        ensure(token <= self.applied.saturating_add(self.token_offset), "token")?;
+        Ok(Hold { mode, token, granted_at })
     }
 
     /// Checks the invariants of a lock: a writer is the only holder, no session waits for a free lock, and the key of a
@@ -300,14 +310,18 @@ fn node(key: &Bytes, node: &KeyNode) -> Vec<u8> {
     })
 }
 
-fn lock((key, lock): (Bytes, Arc<LockState>)) -> impl Iterator<Item = Vec<u8>> {
+fn lock((key, lock): (Bytes, Arc<LockState>), level: usize) -> impl Iterator<Item = Vec<u8>> {
     let holders = encode_piece(|out| {
         out.put_bytes(&key);
         out.put_count(lock.holders.len());
-        lock.holders
-            .clone()
-            .into_iter()
-            .for_each(|holder| <(SessionId, Hold)>::write(&holder, out));
+        for (id, hold) in lock.holders.iter() {
+            SessionId::write(id, out);
+            LockMode::write(&hold.mode, out);
+            out.put_u64(hold.granted_at);
+            if level >= FENCING_LEVEL {
+                out.put_u64(hold.token);
+            }
+        }
         out.put_count(lock.queue.len());
     });
     let queue =

@@ -22,6 +22,11 @@ impl EntryUpdate<'_> {
     }
 
     fn step(&mut self, op: &Op) -> Result<Answer, Refusal> {
+        if let Op::Check(key, Condition::Token(token)) | Op::Delete(key, Condition::Token(token)) =
+            op
+        {
+            self.checked_tokens.insert((key.clone(), *token));
+        }
         if let Some(answer) = self.state.read_step(op, &mut self.reply_budget) {
             return answer;
         }
@@ -88,19 +93,13 @@ impl EntryUpdate<'_> {
         records_answer([record].into_iter(), &mut self.reply_budget)
     }
 
-    /// Deletes a key and releases its lock. If a session is queued for the lock, it gets the lock and
-    /// recreates the key.
+    /// Deletes a key and revokes its lock. If a session is queued for the lock, it gets the lock after any lock-delay,
+    /// and recreates the key.
     pub(super) fn delete(&mut self, key: &Bytes) {
         if !self.state.nodes.contains_key(key) {
             return;
         }
         self.put_node(key, None);
-        if let Some(lock) = self.state.lock(key) {
-            let holders: Vec<_> = lock.holders.iter().map(|(&session, _)| session).collect();
-            for session in holders {
-                self.put_hold(key, session, None);
-            }
-            self.freed.insert(key.clone());
-        }
+        self.revoke(key);
     }
 }

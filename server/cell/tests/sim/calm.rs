@@ -296,3 +296,22 @@ fn the_only_voter_says_nothing_in_a_term_that_its_disk_does_not_have() {
     assert!(cell.world.servers[&voter].cell.as_ref().unwrap().leads());
     assert_eq!(term(&cell), before);
 }
+
+/// The founder may have started the cell, so the servers that it has invited must not start another one.
+#[test]
+fn servers_whose_founder_is_lost_wait_and_say_so() {
+    let mut cell = Trio::without_servers(1);
+    for index in 0..3 {
+        cell.world.add_server(format!("server-{index}").into(), 3, 1 << 20, 0);
+    }
+    let invited = |world: &World| {
+        let awaited = |server| Some((server, world.cell(server).awaited_cell()?.1));
+        world.running().into_iter().find_map(awaited)
+    };
+    cell.run_by_steps(10 * SECOND, |world| invited(world).is_some());
+    let (server, founder) = invited(&cell.world).unwrap();
+    cell.lose(founder);
+    cell.wait(30 * SECOND);
+    let read = ClientRequest::Read { freshness: Freshness::Agreed, until: None };
+    assert_eq!(cell.ask(server, read), Err(RequestError::FounderGone));
+}

@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use rumormill_coord::ServerId;
 use rumormill_coord::cell::request::{ClientRequest, ClientResponse, Freshness, RequestError};
-use rumormill_coord::command::{Batch, BatchStep, LEVEL, Watched};
+use rumormill_coord::command::{Batch, BatchStep, LEVEL, Runner, Watched};
+use rumormill_redis::data::Context;
 
 use super::rng::{MS, SECOND, Time};
 use super::trio::Trio;
@@ -128,6 +129,49 @@ fn keys_expire_by_the_cells_time_under_any_leader() {
     }
     let took = (cell.world.now - taken) / MS;
     assert!((4_500..6_500).contains(&took), "{took} ms");
+}
+
+/// Returns the seconds for which a key lives on, as a linearizable read at this server sees them. An expired key has none.
+fn seconds_left(cell: &mut Trio, server: ServerId, key: &str) -> Option<u64> {
+    let read = ClientRequest::Read { freshness: Freshness::Agreed, until: None };
+    assert_eq!(cell.ask(server, read), Ok(ClientResponse::ReadAllowed));
+    let (mut data, now_ms) = cell.world.cell(server).data().unwrap();
+    let mut ctx = Context { now_ms, ..Context::default() };
+    let reply = batch(&format!("TTL {key}")).run(&mut Runner::default(), &mut data, &mut ctx);
+    str::from_utf8(&reply.open().unwrap().1).unwrap().trim_matches([':', '\r', '\n']).parse().ok()
+}
+
+#[test]
+fn an_outage_of_all_servers_counts_once() {
+    let mut cell = trio(1 << 10);
+    let (leader, others) = cell.servers();
+    ask(&mut cell, leader, "SET long 1 EX 1000");
+    for left in [900, 800] {
+        ask(&mut cell, leader, "SET short 1 EX 50");
+        let servers = cell.world.running();
+        for &server in &servers {
+            cell.world.stop(server);
+            cell.world.start_at(server, cell.world.now + 100 * SECOND);
+        }
+        cell.run(110 * SECOND, |world| world.running() == servers);
+        assert_eq!(seconds_left(&mut cell, others[0], "short"), None);
+        let seen = seconds_left(&mut cell, others[1], "long").unwrap();
+        assert!((left - 10..=left).contains(&seen), "{seen} instead of {left}");
+    }
+}
+
+#[test]
+fn an_election_adds_no_time_even_if_the_wall_clocks_differ() {
+    let mut cell = trio(1 << 20);
+    let (leader, others) = cell.servers();
+    ask(&mut cell, leader, "SET key 1 EX 1000");
+    for &server in &others {
+        cell.world.servers.get_mut(&server).unwrap().wall_start_ms += 3_600_000;
+        cell.restart(server);
+        cell.wait(2 * SECOND);
+    }
+    cell.world.stop(leader);
+    assert!(seconds_left(&mut cell, others[0], "key") > Some(980));
 }
 
 #[test]

@@ -63,6 +63,8 @@ pub(crate) struct Server {
     pub(crate) is_lost: bool,
     /// Set if the server may vote right after a start, as with `--fsync always`.
     pub(crate) trusts_disk: bool,
+    /// What the machine's wall clock shows at the start of the simulation, in Unix milliseconds.
+    pub(crate) wall_start_ms: u64,
 }
 
 impl Server {
@@ -93,6 +95,7 @@ impl Server {
             reads: rng.pick(&[0, LEVEL]),
             is_lost: false,
             trusts_disk: false,
+            wall_start_ms: 1 << 40,
         }
     }
 

@@ -244,7 +244,7 @@ impl World {
         self.moved_at = remains.last_entry().1;
         self.lost = remains.others().map(|(server, _)| server).chain([server]).collect();
         let mut disk = Saved::default();
-        disk.take(&remains.found(self.rng.id(), id));
+        disk.take(&remains.found(self.rng.id(), id, 0));
         self.servers.get_mut(&id).unwrap().replace_disk(disk);
         self.watched = Invariants::default();
         self.trace(format_args!("{id:?} goes on with what {server:?} has"));
@@ -351,6 +351,7 @@ impl World {
         let is_message = matches!(event, Event::Message { .. });
         let Some(cell) = &mut server.cell else { return };
         cell.set_disk_full(now < server.disk_is_full_until);
+        cell.set_wall_clock(clock.at(now), server.wall_start_ms + now / MS);
         match event {
             Event::Message { bytes, .. } => {
                 // No server sends invalid messages, so a refusal is a bug unless a server has lost entries.

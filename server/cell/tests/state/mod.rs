@@ -2,6 +2,7 @@
 
 pub(crate) mod cell;
 mod chubby_go;
+mod fencing;
 mod files;
 mod fuzzed;
 mod hostile;

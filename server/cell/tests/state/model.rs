@@ -102,7 +102,9 @@ impl Model {
                 }
             }
             Command::RaiseVersion(_) | Command::RedisWrites(_) | Command::StoreScript(_) => {}
-            Command::Dated { .. } => unreachable!("the model draws no dated commands"),
+            Command::Dated { .. } | Command::RaiseTokens(_) | Command::ClockLag(_) => {
+                unreachable!("the model draws no commands of later levels")
+            }
         }
         self.let_in();
         Outcome::Done(answers)

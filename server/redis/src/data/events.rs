@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use super::ranges::parse_pop;
 use super::stream::StreamChange;
 use super::value::Value;
 use super::write::{Change, Write};
@@ -106,18 +107,21 @@ fn event_name(name: &'static str, words: &[Bytes], key: &Bytes) -> &'static str 
     let is_source = words.get(1) == Some(key);
     let word = |index: usize| words.get(index).map(option).unwrap_or_default();
     let end = |left, right, is_left: bool| if is_left { left } else { right };
+    let pops_from = |side: &str| {
+        // The blocking commands have a timeout before their keys.
+        let arguments = &words[if name.starts_with('b') { 2 } else { 1 }..];
+        parse_pop(arguments, |word| Ok(option(word) == side)).is_ok_and(|(_, is_side, _)| is_side)
+    };
     match name {
         "bitop" | "getset" | "mset" | "msetnx" | "psetex" | "setex" | "setnx" => "set",
         "bitfield" => "setbit",
         "blmove" | "lmove" if is_source => end("lpop", "rpop", word(3) == "LEFT"),
         "blmove" | "lmove" => end("lpush", "rpush", word(4) == "LEFT"),
-        "blmpop" | "lmpop" => end("lpop", "rpop", words.iter().any(|word| option(word) == "LEFT")),
+        "blmpop" | "lmpop" => end("lpop", "rpop", pops_from("LEFT")),
         "blpop" => "lpop",
         "brpop" => "rpop",
         "brpoplpush" | "rpoplpush" => end("rpop", "lpush", is_source),
-        "bzmpop" | "zmpop" => {
-            end("zpopmin", "zpopmax", words.iter().any(|word| option(word) == "MIN"))
-        }
+        "bzmpop" | "zmpop" => end("zpopmin", "zpopmax", pops_from("MIN")),
         "bzpopmax" => "zpopmax",
         "bzpopmin" => "zpopmin",
         "copy" => "copy_to",
@@ -198,6 +202,12 @@ mod tests {
             ("lmove l m left right", "l lpop, m new, m rpush"),
             ("lpop l", "l lpop, l del"),
             ("rename m n", "n new, n rename_to, m rename_from"),
+            ("rpush left a b c", "left new, left rpush"),
+            ("lmpop 1 left right", "left rpop"),
+            ("blmpop 0 2 right left left", "left lpop"),
+            ("zadd min 1 a 2 b 3 c", "min new, min zadd"),
+            ("zmpop 1 min max", "min zpopmax"),
+            ("bzmpop 0 2 max min min", "min zpopmin"),
             ("sadd s x", "s new, s sadd"),
             ("sadd s x", ""),
             ("sunionstore s s", "s sunionstore"),

@@ -8,7 +8,7 @@ const LOADING: &str = "-LOADING Redis is loading the dataset in memory";
 #[rustfmt::skip]
 const WITHOUT_KEYS: &[&str] = &[
     "auth", "client", "command", "config", "discard", "echo", "gossip", "gossip|health", "gossip|members", "hello", "info",
-    "memory", "multi", "object", "ping", "psubscribe", "publish", "pubsub", "punsubscribe", "quit", "reset", "role", "script",
+    "memory", "multi", "object", "psubscribe", "publish", "pubsub", "punsubscribe", "quit", "reset", "role", "script",
     "select", "shutdown", "subscribe", "time", "unsubscribe", "unwatch", "wait",
 ];
 /// Commands none of whose subcommands returns or changes keys.
@@ -45,11 +45,11 @@ fn every_command_that_uses_keys_is_refused() {
 #[test]
 fn clients_can_connect_publish_and_inspect_the_cluster() {
     let mut fixture = loading();
-    fixture.check(&[("PING", "+PONG"), ("SELECT 0", "+OK"), ("PUBLISH c m", ":0")]);
+    fixture.check(&[("SELECT 0", "+OK"), ("PUBLISH c m", ":0")]);
     assert!(fixture.send("INFO").contains("loading:1"));
     assert!(fixture.send("GOSSIP MEMBERS").starts_with("*1 "));
     assert!(fixture.send("GOSSIP HEALTH").starts_with("*12 "));
-    fixture.check(&[("MULTI", "+OK"), ("PING", "+QUEUED"), ("EXEC", "*1 +PONG")]);
+    fixture.check(&[("MULTI", "+OK"), ("ECHO a", "+QUEUED"), ("EXEC", "*1 $1 a")]);
 }
 
 #[test]
