@@ -177,6 +177,8 @@ impl Connection {
             }
             // The user may still have the permissions that the import needs.
             Reply::Error(fault) if fault.starts_with("NOPERM") => Ok(()),
+            // The import waits for a target that loads, and a source refuses the next command too.
+            Reply::Error(fault) if fault.starts_with("LOADING") => Ok(()),
             Reply::Error(fault) => Err(ImportError::Refused { addr: self.addr(), fault }),
             _ => Ok(()),
         }

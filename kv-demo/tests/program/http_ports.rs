@@ -272,10 +272,10 @@ fn idle_clients_do_not_lock_others_out() {
     let idle: Vec<TcpStream> = (0..300).map(|_| connect(node.http)).collect();
     assert_eq!(node.get("/healthz").0, 200);
     let mut redis = connect(resp);
-    redis.write_all(b"PING\r\n").unwrap();
-    let mut pong = [0; 7];
-    redis.read_exact(&mut pong).unwrap();
-    assert_eq!(&pong, b"+PONG\r\n");
+    redis.write_all(b"SELECT 0\r\n").unwrap();
+    let mut reply = [0; 5];
+    redis.read_exact(&mut reply).unwrap();
+    assert_eq!(&reply, b"+OK\r\n");
     drop(idle);
     let mut others: Vec<TcpStream> = (0..100).map(|_| connect(resp)).collect();
     let mut refused = String::new();

@@ -45,7 +45,7 @@ fn a_node_that_may_lack_keys_says_so_to_readers() {
         "-LOADING Redis is loading the dataset in memory\r\n+OK\r\n"
     );
     assert!(redis_reply(resp, "INFO persistence").contains("loading:1\r\n"));
-    assert_eq!(redis_reply(resp, "PING"), "+PONG\r\n+OK\r\n");
+    assert!(redis_reply(resp, "PING").starts_with("-LOADING "));
     // A seed that refuses connections may hold keys just as well.
     drop(silent);
     let paths = [

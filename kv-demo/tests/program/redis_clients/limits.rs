@@ -210,7 +210,7 @@ fn strangers_give_way_when_all_places_are_taken() {
         let strangers: Vec<Client> = (0..120).map(|_| Client::new(port)).collect();
         let mut late = Client::new(port);
         assert_eq!(late.ask(&format!("auth {PASSWORD}")), "+OK", "{server}");
-        assert_eq!(known.ask("ping"), "+PONG", "{server}");
+        assert_eq!(known.ask("select 0"), "+OK", "{server}");
         drop(strangers);
     }
 }
