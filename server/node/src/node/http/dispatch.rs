@@ -17,6 +17,7 @@ use kv_common::guard::{
 use kv_common::http_error::HttpError;
 use kv_common::http_server::{accept_client, client_method, reject_client};
 use kv_common::precondition::refuse_conditional_write;
+use kv_common::refusal_code::RefusalCode;
 use percent_encoding::percent_decode_str;
 use tokio::time::timeout;
 
@@ -32,6 +33,10 @@ use crate::permit::Permit;
 const CELL_RELOAD_GRACE: Duration = Duration::from_secs(1);
 
 const UNKNOWN_TOKEN: &str = "this node does not know the token: it is mistyped, was revoked, or is missing from the node's --access-file";
+const NO_TOKEN_CONFIGURED: &str = "this node requires a token, but has none: start the node with --http-token-file or --access-file";
+
+/// Header by which the script of the status page marks its requests.
+const SCRIPT_MARK: &str = "x-requested-with";
 
 /// Authenticates the client, and lets the request reach its handler only if the rule of its route allows that.
 pub(super) async fn dispatch(State(state): State<HttpState>, request: Request) -> Response {
@@ -147,35 +152,44 @@ impl HttpState {
         if has_secret {
             tokio::time::sleep(on_wrong_password(client_addr(head))).await;
         }
-        if !has_secret && head.headers.contains_key(TEAM_CHECK) {
-            return ask_for_token(CHECK_NEEDS_TOKEN);
-        }
+        let why = self.explain_refusal(head, has_secret);
         // Consul's clients read status 401 as "access control is off". Only a browser sends basic authentication.
-        if head.uri.path().starts_with("/v1/") && request_secret(&head.headers, false).is_some() {
-            let why = if self.access.has_rules() {
-                UNKNOWN_TOKEN
-            } else {
-                "this is not the token of this node"
-            };
-            return HttpError::new(StatusCode::FORBIDDEN, format!("Permission denied: {why}"))
-                .into_response();
+        let is_consul_client =
+            head.uri.path().starts_with("/v1/") && request_secret(&head.headers, false).is_some();
+        let denied =
+            |why| HttpError::new(StatusCode::FORBIDDEN, format!("Permission denied: {why}"));
+        if head.headers.contains_key(SCRIPT_MARK) {
+            // A challenge would make the browser prompt once for each of the page's requests.
+            denied(why).with_refusal_code(RefusalCode::UnknownToken).into_response()
+        } else if is_consul_client {
+            denied(why).into_response()
+        } else {
+            ask_for_token(why)
+        }
+    }
+
+    /// Returns why a request has no valid token. `has_secret` says whether it has an invalid one.
+    fn explain_refusal(&self, head: &Parts, has_secret: bool) -> String {
+        if !has_secret && head.headers.contains_key(TEAM_CHECK) {
+            return CHECK_NEEDS_TOKEN.to_owned();
         }
         if has_secret && self.access.has_rules() {
-            return ask_for_token(UNKNOWN_TOKEN);
+            return UNKNOWN_TOKEN.to_owned();
         }
         if self.token.is_none() && !self.access.has_rules() {
-            return ask_for_token(
-                "this node requires a token, but has none: start the node with --http-token-file or --access-file",
-            );
+            return NO_TOKEN_CONFIGURED.to_owned();
+        }
+        if has_secret {
+            return "this is not the token of this node".to_owned();
         }
         let clients = if self.requires_local_token() {
             "all clients, also from those on its own machine"
         } else {
             "other hosts and proxies"
         };
-        ask_for_token(format!(
+        format!(
             "this node requires a token from {clients}: give the command --token-file FILE or KV_DEMO_HTTP_TOKEN, or \
              send `Authorization: Bearer TOKEN`"
-        ))
+        )
     }
 }
