@@ -84,9 +84,9 @@ impl<'a> KvPair<'a> {
     }
 }
 
-/// Converts a key to text. The HTTP API only creates UTF-8 keys, but the state allows any bytes.
+/// Converts a key to text. The HTTP API only creates UTF-8 keys, but Redis' keys may have any bytes, which are escaped.
 pub(super) fn key_text(key: &Bytes) -> Cow<'_, str> {
-    String::from_utf8_lossy(key)
+    str::from_utf8(key).map_or_else(|_| key.escape_ascii().to_string().into(), Cow::Borrowed)
 }
 
 #[cfg(test)]

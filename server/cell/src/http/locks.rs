@@ -29,6 +29,9 @@ struct LockList {
     locks: Vec<LockInfo>,
     /// Number of locks that are not listed.
     left_out: usize,
+    /// Whether the client's token does not cover all keys. This depends only on the rules, so it reveals no lock.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    hides_keys: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -63,7 +66,7 @@ struct LockSession {
 pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpError> {
     let freshness = request.freshness()?;
     let copy = |cell: &Cell| cell.state().clone();
-    let state = request.api.handle.read(freshness, None, copy).await?;
+    let state = request.api.handle.read_data(freshness, copy).await?;
     Ok(json(&LockList::new(&state, &request.api.index_ages, request.client)))
 }
 
@@ -86,7 +89,7 @@ impl LockList {
         }
         let locks =
             queues.into_iter().map(|(key, queue)| LockInfo::new(state, index_ages, key, &queue));
-        Self { locks: locks.collect(), left_out }
+        Self { locks: locks.collect(), left_out, hides_keys: !client.may_read(b"") }
     }
 }
 
@@ -100,7 +103,7 @@ impl LockInfo {
         // The key may have been deleted while sessions are queued.
         let record = state.get(key);
         let holders = record.as_ref().map_or(&[][..], |record| &record.holders);
-        let value = record.as_ref().map(|record| String::from_utf8_lossy(&record.value));
+        let value = record.as_ref().map(|record| key_text(&record.value));
         let describe = |id: SessionId, index: u64| {
             let spec = state.session(id).map(|session| &session.spec);
             let text = |text: &Bytes| String::from_utf8_lossy(text).into_owned();

@@ -58,7 +58,7 @@ pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpErro
     let freshness = request.freshness()?;
     let read = |cell: &Cell| (read_dataset(cell), cell.servers());
     let api = request.api;
-    let ((dataset, now_ms), servers) = api.handle.read(freshness, None, read).await?;
+    let ((dataset, now_ms), servers) = api.handle.read_data(freshness, read).await?;
     let node = |id: ServerId| {
         let found = servers.iter().find(|(server, ..)| *server == id);
         found.map(|(_, name, _)| String::from_utf8_lossy(name).into_owned()).unwrap_or_default()
