@@ -102,6 +102,13 @@ impl CatalogBuilder {
         }
     }
 
+    /// Returns the services that a member has announced, also for external nodes. The member need not be live.
+    pub fn announced_by<'a>(&'a self, owner: &'a str) -> impl Iterator<Item = &'a Service> {
+        let own = self.services.get(owner).into_iter().flat_map(|services| services.values());
+        let external = self.external.values().filter_map(move |owners| owners.get(owner));
+        own.map(|service| &**service).chain(external.flat_map(|node| &node.services))
+    }
+
     /// Marks a node as changed. Returns the ids of its changed services.
     fn mark_node(&mut self, name: &str) -> &mut BTreeSet<String> {
         self.changed_nodes.entry(name.to_owned()).or_default()
@@ -397,6 +404,7 @@ mod tests {
         assert_eq!(at(&builder.publish().unwrap(), "db"), "rds");
         builder.set_hosts([host("a")]);
         assert_eq!(at(&builder.publish().unwrap(), "db"), "");
+        assert_eq!(["a", "b"].map(|owner| builder.announced_by(owner).count()), [0, 1]);
         builder.set_hosts(["a", "b", "rds"].map(host));
         assert_eq!(at(&builder.publish().unwrap(), "db"), "", "a member of that name hides it");
         builder.set_hosts(["a", "b"].map(host));

@@ -12,8 +12,8 @@ use kv_config::foreign::ForeignDatagramWarning;
 use kv_status::answers::{MembersBody, StatusView};
 use kv_status::diagnosis::{Evidence, diagnose};
 use kv_status::membership::{
-    AddressWarnings, ChangeLog, StatusBody, exclusions, gossip_status, members_view, now_ms,
-    round_trip, subject,
+    AddressWarnings, Caveats, ChangeLog, StatusBody, exclusions, gossip_status, members_view,
+    now_ms, round_trip, subject,
 };
 use rumormill_coord::http::MemberSource;
 use rumormill_tokio::{Cluster, Events};
@@ -75,7 +75,10 @@ impl MemberSource for Membership {
     fn status(&self, unready: Option<String>) -> Result<Bytes, HttpError> {
         let view = self.cluster.call(|node, now| gossip_status(node, now, &self.changes.borrow()));
         let excluded = self.cluster.call(|node, now| exclusions(node, now));
-        to_json(&StatusBody::new(StatusView { unready, ..view }, false).with_excluded(excluded))
+        to_json(
+            &StatusBody::new(StatusView { unready, ..view }, Caveats::default())
+                .with_excluded(excluded),
+        )
     }
 
     fn diagnosed_status(
@@ -98,7 +101,8 @@ impl MemberSource for Membership {
             StatusView { unready, ..gossip_status(node, now, &changes) }
         });
         evidence.add_status(&view);
-        let body = StatusBody::new(view, false).with_findings(Some(diagnose(&evidence)));
+        let body =
+            StatusBody::new(view, Caveats::default()).with_findings(Some(diagnose(&evidence)));
         to_json(&body.with_excluded(evidence.excluded))
     }
 

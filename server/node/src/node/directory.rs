@@ -10,13 +10,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv_catalog::record::{EXTERNAL_PREFIX, NODE_CHECKS_ID};
 use kv_catalog::replication::{IndexExchange, OutgoingMessage, ServiceLists};
-use kv_catalog::{Catalog, CatalogBuilder, Host, Record, Service};
+use kv_catalog::{Catalog, CatalogBuilder, Health, Host, Record, Service};
 use kv_common::throttle::Throttle;
 use kv_config::names;
 use kv_config::tag::tags_of;
+use kv_status::answers::NameView;
 use kv_status::member_role::is_node;
 use kv_store::{Completeness, Replica};
-use rumormill::{Channel, Delivery, Event, EventKind, Instant, Member, Node, NodeName, SendError};
+use rumormill::{
+    Channel, Delivery, Event, EventKind, Instant, Member, MemberState, Node, NodeName, SendError,
+};
 use tokio::sync::watch;
 
 use self::cells::CellChoice;
@@ -96,6 +99,22 @@ impl Directory {
     /// Returns whether the catalog has been published, so that lookups get answers.
     pub(super) fn is_serving(&self) -> bool {
         self.phase == StartPhase::Serving
+    }
+
+    /// Returns the services whose instances were all on members that are now dead. The catalog no longer has them.
+    pub(super) fn lost_services(&self, node: &Node) -> Vec<NameView> {
+        let builder = &self.catalog_builder;
+        // Names that differ only in case are one service.
+        let mut lost = BTreeMap::new();
+        for member in node.members().filter(|member| member.state == MemberState::Dead) {
+            for Service { name, .. } in builder.announced_by(&names::text(member.name)) {
+                if builder.catalog().named(name, Health::Critical).is_empty() {
+                    lost.entry(name.to_lowercase()).or_insert_with(|| name.clone());
+                }
+            }
+        }
+        let view = |name| NameView { name, count: 0, healthy: 0, tags: Vec::new() };
+        lost.into_values().map(view).collect()
     }
 
     /// Subscribes to the catalog.

@@ -64,10 +64,10 @@ pub(crate) fn failing_checks(
     failing
 }
 
-/// Selects the names for an overview, unhealthy ones first. Also returns the number of names that are left out.
+/// Selects the names for an overview, lost and unhealthy ones first. Also returns the number of names that are left out.
 pub(crate) fn first_service_names(names: Vec<NameView>) -> (Vec<NameView>, usize) {
     let mut all = names;
-    all.sort_by_key(|it| it.healthy == it.count);
+    all.sort_by_key(|it| (it.count > 0, it.healthy == it.count));
     let left_out = all.len().saturating_sub(NAMES_SHOWN);
     all.truncate(NAMES_SHOWN);
     (all, left_out)

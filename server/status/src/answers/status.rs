@@ -21,7 +21,7 @@ pub struct StatusView {
     pub behind: Vec<String>,
     /// State of the store. `None` at a cell's server.
     pub store: Option<StoreView>,
-    /// Services, at most 32, unhealthy ones first.
+    /// Services, at most 32, unhealthy ones first. A service whose nodes have all died has no instances.
     #[serde(default)]
     pub services: Vec<NameView>,
     /// Number of services left out of `services`.

@@ -70,9 +70,14 @@ pub(super) fn notes(evidence: &Evidence) -> Vec<Problem> {
     notes
 }
 
-/// Reports a service that has critical instances, unless maintenance or a node's check explains them.
+/// Reports a service that has no instances, or critical ones that neither maintenance nor a node's check explains.
 fn failure_note(service: &NameView, checks: &[FailingCheck]) -> Option<Problem> {
     let NameView { name, count, healthy, .. } = service;
+    if *count == 0 {
+        let what = format!("the service {name} has no instance left, because its nodes are dead");
+        let fix = "start a dead node again, or register the service at another node";
+        return Some(Problem::new(what, fix).into_outage());
+    }
     if healthy >= count {
         return None;
     }

@@ -11,7 +11,7 @@ mod view;
 pub use address_warnings::AddressWarnings;
 pub use changes::{CHANGES_MAX, ChangeLog, subject};
 pub use rtt::{RttError, round_trip};
-pub use status::{MEMBERS_SHOWN, StatusBody, gossip_status};
+pub use status::{Caveats, MEMBERS_SHOWN, StatusBody, gossip_status};
 pub use view::{CONFLICT_SHOWN_MS, exclusions, members_view};
 
 /// Returns the wall-clock time in milliseconds since the Unix epoch.

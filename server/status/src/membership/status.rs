@@ -1,5 +1,7 @@
 //! The part of the answer to `/status` that comes from gossip.
 
+use std::collections::BTreeMap;
+
 use kv_config::names;
 use rumormill::{Instant, Node};
 use serde::Serialize;
@@ -19,14 +21,32 @@ const CONFLICTS_SHOWN: usize = 10;
 pub struct StatusBody {
     /// Version of the program, which all packages of the workspace share.
     version: &'static str,
-    #[serde(skip_serializing_if = "core::ops::Not::not")]
-    hides_keys: bool,
+    #[serde(flatten)]
+    caveats: Caveats,
     excluded: Exclusions,
     /// The diagnosis, if the client has asked for it.
     #[serde(skip_serializing_if = "Option::is_none")]
     findings: Option<Vec<Problem>>,
     #[serde(flatten, serialize_with = "with_problems")]
     view: StatusView,
+}
+
+/// What a reader must know in order not to misread a node's keys and services. A cell's server has neither.
+#[derive(Debug, Default, Serialize)]
+pub struct Caveats {
+    /// Whether the store may still lack keys of other nodes.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub is_loading: bool,
+    /// Whether the client's token does not cover all keys, so that the lists of keys may be incomplete.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub hides_keys: bool,
+    /// Whether the client's token does not cover all services, so that their list and the findings may be incomplete.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub hides_services: bool,
+    /// The latest keys that are not UTF-8, percent-encoded, by their positions in the list. The list itself has them in
+    /// an escaped form, which another key could spell out.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub binary_keys: BTreeMap<usize, String>,
 }
 
 /// Serializes a status together with the judgement of its members.
@@ -44,13 +64,12 @@ fn with_problems<S: serde::Serializer>(
 }
 
 impl StatusBody {
-    /// Creates a body. `hides_keys` says that the client's token does not cover all keys, so that the lists of keys may
-    /// be incomplete.
+    /// Creates a body.
     #[must_use]
-    pub const fn new(view: StatusView, hides_keys: bool) -> Self {
+    pub const fn new(view: StatusView, caveats: Caveats) -> Self {
         Self {
             version: env!("CARGO_PKG_VERSION"),
-            hides_keys,
+            caveats,
             excluded: Exclusions::new(),
             findings: None,
             view,

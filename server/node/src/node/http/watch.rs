@@ -20,9 +20,10 @@ use kv_status::answers::{
 };
 use kv_status::diagnosis::diagnose;
 use kv_status::membership::problems::Problem;
-use kv_status::membership::{StatusBody, round_trip};
+use kv_status::membership::{Caveats, StatusBody, round_trip};
 use kv_store::Element;
 use kv_terminal::terminal::escape;
+use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use rumormill_group::election::Algorithm;
 use rumormill_mio::Handle;
 
@@ -202,19 +203,20 @@ pub(super) async fn status(
     head: Parts,
 ) -> Result<Response, HttpError> {
     let caller = permit.caller.clone();
-    let (mut view, excluded) = read_node(&state.handle, move |snapshot| {
-        (readable_status(snapshot, &caller), snapshot.exclusions())
+    let ((mut view, caveats), excluded, mut services) = read_node(&state.handle, move |snapshot| {
+        let lost_services = snapshot.directory.lost_services(snapshot.node);
+        (readable_status(snapshot, &caller), snapshot.exclusions(), lost_services)
     })
     .await?;
-    let services = readable_services(&state.catalog.borrow(), &permit);
+    services.retain(|service| permit.may_read_service(&service.name));
+    services.extend(readable_services(&state.catalog.borrow(), &permit));
     (view.services, view.services_left_out) = first_service_names(services);
     view.file_errors = state.agent.file_errors();
-    let hides_keys = !permit.caller.may(Need::Read(Scope::Keys, b""));
     let findings = match QueryParams::pick(head.uri.query(), &["findings"]).text("findings")? {
         Some(cell) => Some(diagnose_node(&state, &permit, &view, &cell).await?),
         None => None,
     };
-    Ok(json(&StatusBody::new(view, hides_keys).with_excluded(excluded).with_findings(findings)))
+    Ok(json(&StatusBody::new(view, caveats).with_excluded(excluded).with_findings(findings)))
 }
 
 /// Returns the findings for the status page. `cell` describes what the client has learnt from the cell.
@@ -240,8 +242,8 @@ async fn diagnose_node(
     Ok(diagnose(&evidence))
 }
 
-/// Returns the status without the keys that `caller` may not read.
-fn readable_status(snapshot: &NodeSnapshot<'_>, caller: &Caller) -> StatusView {
+/// Returns the status without the keys that `caller` may not read, and the caveats of that status.
+fn readable_status(snapshot: &NodeSnapshot<'_>, caller: &Caller) -> (StatusView, Caveats) {
     let is_readable = |key: &[u8]| {
         caller.may(Need::Read(Scope::Keys, Element::of(key).map_or(key, |element| element.key)))
     };
@@ -253,5 +255,15 @@ fn readable_status(snapshot: &NodeSnapshot<'_>, caller: &Caller) -> StatusView {
         let mut writes = snapshot.store_service.write_latency().iter();
         store.writes.retain(|_| writes.next().is_some_and(|write| is_readable(&write.key)));
     }
-    view
+    let latest = snapshot.store_service.store().latest().filter(|(key, _)| is_readable(key));
+    let binary = latest.enumerate().filter(|(_, (key, _))| str::from_utf8(key).is_err());
+    let caveats = Caveats {
+        is_loading: snapshot.loaded_store().is_none(),
+        hides_keys: !caller.may(Need::Read(Scope::Keys, b"")),
+        hides_services: !caller.may(Need::Read(Scope::Services, b"")),
+        binary_keys: binary
+            .map(|(index, (key, _))| (index, percent_encode(&key, NON_ALPHANUMERIC).to_string()))
+            .collect(),
+    };
+    (view, caveats)
 }

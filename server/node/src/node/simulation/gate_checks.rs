@@ -28,7 +28,7 @@ impl Fleet {
         }
         self.record_sources(index);
         if !self.serves(index) {
-            let has_catalog = self.snapshot(index).unwrap().has_catalog;
+            let has_catalog = self.snapshot(index).unwrap().directory.is_serving();
             require!(!has_catalog, "machine {index} answers for the catalog before it has loaded");
             self.give_up_what_is_gone(index);
             return Ok(());
