@@ -13,6 +13,32 @@ HOSTILE_KEY = "<img src=x onerror=document.title='owned'>"
 HOSTILE_VALUE = "<b id=owned>value</b>"
 
 
+def check_no_cell(page):
+    """A server without a cell says why it cannot show locks and keys, instead of denying them."""
+    why = "not visible. this server does not belong to a cell yet"
+    page.until("the card of locks has the reason", lambda: why in page.one("#locks-note").text)
+    assert not page.one("#locks-tile").is_displayed(), "there are no locks to count"
+    page.search("color")
+    page.until("the card of keys has the reason", lambda: why in page.one("#cell-keys-note").text)
+    page.search("")
+
+
+def check_bytes(page, port):
+    """The cell's values are shown without a loss, in the card of keys and in that of locks."""
+    def put(path, body):
+        response = request("127.0.0.1", port, "PUT", path, body)
+        assert response.ok, response
+        return response
+
+    session = put("/v1/session/create", "{}").json()["ID"]
+    put(f"/v1/kv/raw?acquire={session}", b"a\tb\r\nc\xff")
+    page.search("raw")
+    page.until("the value is exact", lambda: [row[0] for row in page.rows("#cell-keys")] == ["raw\na\\u{9}b\\u{d}\nc\\xff"])
+    page.until("the lock's value is escaped", lambda: [row[0] for row in page.rows("#locks")] == ["raw\na\\tb\\r\\nc\\xff"])
+    put(f"/v1/session/destroy/{session}", "")
+    page.search("")
+
+
 def check_queues(page, ports):
     """Some wait for jobs at two servers, and jobs for them."""
     clients = [socket.create_connection(("127.0.0.1", port)) for port in (*ports, ports[0])]
@@ -79,6 +105,7 @@ def check(program, open_page, sizes):
                     page = open_page(f"http://127.0.0.1:{http_port}/", "#banner")
                     page.banner("Degraded", "This server has not joined a cell yet")
                     assert not page.one("#cell-tile").is_displayed(), "there is no quorum to describe"
+                    check_no_cell(page)
             lock(HOSTILE_KEY)
             page.until("the lock is held", lambda: [row for row in page.rows("#locks") if "kv-demo lock, process" in row[1]])
             lock(HOSTILE_KEY, "--read")
@@ -89,6 +116,7 @@ def check(program, open_page, sizes):
             page.until("key and value are text", lambda: page.rows("#locks")[0][0] == f"{HOSTILE_KEY}\n{HOSTILE_VALUE}")
             assert page.count("#owned") == 0 and page.count("img") == 0
             check_dot_keys(page, http_ports[0])
+            check_bytes(page, http_ports[0])
             check_queues(page, redis)
             page.banner("Healthy", "The cell is working")
             page.until("one can fail", lambda: "can lose 1 server" in page.one("#effect").text)

@@ -18,12 +18,13 @@ import threading
 import time
 import urllib.parse
 
+from selenium.webdriver import ActionChains
 from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
 from selenium.webdriver.support.ui import WebDriverWait
 
 import cell_page
-from harness import AccessFile, Node, expect, scratch_folder
+from harness import AccessFile, Node, Server, expect, scratch_folder
 from page import TIMEOUT_S, start_browser
 
 # Both would leave their mark if they were taken for markup, and the name would turn around what follows.
@@ -56,6 +57,11 @@ def add(node, key, value):
     ask(node, f"/add?{urllib.parse.urlencode({'key': key, 'val': value})}")
 
 
+def register(node, name, status="passing", service_id=None):
+    service = {"Name": name, "ID": service_id or name, "Port": 80, "Check": {"TTL": "1h", "Status": status}}
+    expect(node.put("/v1/agent/service/register", json.dumps(service)).ok, "the service is not registered")
+
+
 class Page:
     """What a reader sees of it."""
 
@@ -86,7 +92,11 @@ class Page:
     def search(self, text):
         """Replaces the text in the search box, and waits until the search has started."""
         self.one("#search").send_keys(Keys.CONTROL, "a", Keys.NULL, Keys.DELETE, text)
-        self.until(f"the page searches for {text}", lambda: self.browser.execute_script("return query") == text)
+        self.until(f"the page searches for {text}", lambda: self.is_searching(text))
+
+    def is_searching(self, text):
+        # The page makes the comparison, because the driver cannot return a query that is not UTF-8.
+        return self.browser.execute_script("return query === arguments[0]", text)
 
     def rows(self, table):
         """The texts of a table's cells, all at one moment."""
@@ -197,6 +207,55 @@ def check_blanks(page, a):
     page.until("the link finds its key", lambda: page.first("#node-keys") == ["gap a␣"])
 
 
+def check_bytes(page, a):
+    """Keys and values are shown without a loss, and a key that is not UTF-8 can be opened in every way."""
+    add(a, "raw\\xff", "spelt out")
+    add(a, b"raw\xff", b"\xef\xbb\xbfa\tb\r\nc\xfe\xc3\xa4\xef\xbf\xbd\\xfe")
+    row = "raw\\xff\n\\u{feff}a\\u{9}b\\u{d}\nc\\xfe\u00e4\ufffd\\u{5c}xfe"
+    spelt_out = "raw\\u{5c}xff\nspelt out"
+
+    def found():
+        return [cells[0] for cells in page.rows("#node-keys")]
+
+    def open_key():
+        page.until("the key has a link", lambda: page.browser.find_elements(By.LINK_TEXT, "raw\\xff"))[0].click()
+        page.until("the link opens its key", lambda: found() == [row])
+
+    page.search("raw")
+    page.until("both keys are listed", lambda: found() == [spelt_out, row])
+    open_key()
+    assert page.browser.current_url.endswith("#q=raw%FF") and page.one("#search").get_property("value") == "raw\\xff"
+    page.search("")
+    page.until("the latest keys are back", lambda: "written last" in page.one("#node-keys-note").text)
+    page.until("the key is among them", lambda: "raw\\u{5c}xff" in page.first("#node-keys"))
+    open_key()
+    for typed, expected in (("raw\\u{5c}xff", spelt_out), ("raw\\xff", row)):
+        page.one("#search").send_keys(Keys.CONTROL, "a", Keys.NULL, typed)
+        page.until(f"{typed} can be typed", lambda expected=expected: found() == [expected])
+    page.search("")
+
+
+def check_typing(page):
+    """No letter is lost, not even one that arrives just as the search for the earlier letters starts."""
+    # A real key hits that moment only now and then. This one is typed right after the page's timer has run.
+    page.browser.execute_script("""
+        const start = setTimeout;
+        window.setTimeout = (run, delay, ...rest) => {
+          if (delay !== SEARCH_DELAY_MS) return start(run, delay, ...rest);
+          window.setTimeout = start;
+          return start(() => { run(); document.execCommand("insertText", false, "b"); }, delay);
+        };""")
+    page.one("#search").send_keys("a")
+    page.until("the page searches for both letters", lambda: page.is_searching("ab"))
+    keys = ActionChains(page.browser)
+    for letter, pause in zip("cdefg", (0.1, 0.24, 0.25, 0.26, 0.35), strict=True):
+        keys.send_keys(letter).pause(pause)
+    keys.perform()
+    page.until("the address has all letters", lambda: page.browser.current_url.endswith("#q=abcdefg"))
+    assert page.one("#search").get_property("value") == "abcdefg"
+    page.search("")
+
+
 def check_open_search(page, a):
     """A search that stays open shows a delete."""
     add(a, "brief", "x")
@@ -223,6 +282,30 @@ def check_reconnection(program, browser, folder):
         node.kill()
 
 
+def check_unloaded(program, browser, folder):
+    """A node whose only seed is down says why its store is not loaded, and counts its keys only after the load."""
+    seed = Node(program, scratch_folder(), "seed", "--dev", serves_redis=False)
+    node = start_node(program, "new", "--join", seed.gossip_address)
+    try:
+        page = Page(browser, f"http://{node.http_address}/", folder)
+        page.banner("Not loaded", "The store is not loaded")
+        why = f"waits for the seed {seed.gossip_address}"
+        page.until("the banner names the seed", lambda: why in page.one("#effect").text)
+        page.look("unloaded", NARROW)
+        for text in ("color", ""):
+            page.search(text)
+            note = page.one("#node-keys-note").text
+            assert note.startswith("The store is not loaded") and why in note and "0 keys" not in note, note
+        seed.start()
+        seed.wait_ready()
+        add(seed, "color", "green")
+        expect(seed.cli("join", node.gossip_address).ok, "the seed does not reach the node")
+        page.until("the keys are counted", lambda: "The store has 1 key " in page.one("#node-keys-note").text)
+    finally:
+        node.kill()
+        seed.kill()
+
+
 def check_services(page, a, b):
     """The banner names the node of a failing check, and the page shows the instance and the output as text."""
     def update(node, status):
@@ -230,8 +313,7 @@ def check_services(page, a, b):
         expect(node.put(f"/v1/agent/check/update/service:web-{node.name}", body).ok, "the check is not updated")
 
     for node in (a, b):
-        service = {"Name": "web", "ID": f"web-{node.name}", "Port": 80, "Check": {"TTL": "1h", "Status": "passing"}}
-        expect(node.put("/v1/agent/service/register", json.dumps(service)).ok, "the service is not registered")
+        register(node, "web", service_id=f"web-{node.name}")
     update(b, "critical")
     page.banner("Degraded", "The service web is failing on b")
     ((state, instance, output),) = page.rows("#failing")
@@ -268,6 +350,62 @@ def check_rights(program, browser, folder):
         node.kill()
 
 
+def check_guarded_cluster(program, browser, folder):
+    """Two nodes and a cell share an access file. A service fails and a lock is held, both outside of a token's prefix."""
+    access = AccessFile(program, scratch_folder())
+    admin = access.create("admin", "--write-keys", "", "--write-services", "")
+    rules = ("--metrics", "--read-keys", "app/", "--read-services", "app")
+    tokens = {name: access.create(name, *rules) for name in ("a", "server")}
+    server = Server(program, scratch_folder(), "server", *access.flags, data_dir=scratch_folder(), serves_redis=False)
+    server.start()
+    a = start_node(program, "a", "--dev", *access.flags, "--cell", server.http_address)
+    b = start_node(program, "b", *access.flags, "--join", a.gossip_address)
+    members = (a, b, server)
+    try:
+        for member in members:
+            member.headers = {"Authorization": f"Bearer {admin}"}
+            member.wait_ready()
+        register(a, "app")
+        register(a, "billing", "critical")
+        session = server.put("/v1/session/create", "{}").json()["ID"]
+        expect(server.put(f"/v1/kv/billing/leader?acquire={session}", "x").json() is True, "the lock is refused")
+        for member in (a, server):
+            page = Page(browser, f"http://reader:{tokens[member.name]}@{member.http_address}/", folder)
+            check_hidden_parts(page, is_node=member is a)
+            check_revocation(page, access, member)
+    finally:
+        for member in members:
+            member.kill()
+
+
+def check_hidden_parts(page, is_node):
+    """The page neither calls all well nor counts the locks if the token covers only a prefix."""
+    page.banner("Partly unknown", "cannot see everything")
+    also = page.one("#also").text
+    assert "cannot see the locks, keys and lists of the cell that your token may not read" in also, also
+    assert page.one("#locks-tile").text.split("\n") == ["Locks", "unknown", "your token can see 0"]
+    assert page.one("#locks-note").text == "Only the locks of keys that your token may read are shown."
+    if is_node:
+        assert "cannot see the services and checks" in also and "cannot see the keys of the nodes' store" in also, also
+        assert page.first("#services") == ["app"] and "Only services that your token" in page.one("#services-note").text
+    assert "billing" not in page.one("body").text
+
+
+def check_revocation(page, access, member):
+    """An open page says that its token was revoked, causes no prompt, and stops asking."""
+    access.revoke(member.name)
+    member.send_signal(signal.SIGHUP)
+    # A prompt would hold the refusal back from the page, because the driver never answers one.
+    page.banner("No access", "no longer accepts your token")
+    assert "Reload the page" in page.one("#effect").text
+    asked = page.browser.execute_async_script("""
+        const [asked, send] = [[], fetch];
+        window.fetch = (url, options) => (asked.push(url.href), send(url, options));
+        await Promise.all([loadOwn(), loadCell()]);
+        arguments[0](asked);""")
+    assert asked == [], asked
+
+
 def check_pause(program, browser, folder):
     """A node that was paused does not take the age of the waiting messages for clock skew."""
     a = start_node(program, "paused")
@@ -300,13 +438,26 @@ def check_token(program, browser, folder):
     try:
         answer = node.request("GET", "/", headers={"accept": "text/html"}, timeout=TIMEOUT_S)
         assert answer.status == 401 and "the token as password" in answer.headers["www-authenticate"], answer
+        check_wrong_token(browser, node)
         # A headless browser shows no dialogue, but takes the password from the address.
         page = Page(browser, f"http://reader:{TOKEN}@{node.http_address}/", folder)
         page.banner("Degraded", "alone")
         assert "not visible" not in page.one("body").text
         assert not page.one("#token-field").is_displayed(), "there is no cell whose token could be missing"
+        page.search("color")
     finally:
         node.kill()
+
+
+def check_wrong_token(browser, node):
+    """A reader who enters a wrong token is asked again, and sees the cause after cancelling the prompt."""
+    # The driver cannot answer a prompt, so the browser fetches the page without one.
+    browser.get(f"http://{node.http_address}/healthz")
+    status, challenge, text = browser.execute_async_script("""
+        const headers = { Accept: "text/html", Authorization: `Basic ${btoa("reader:wrong")}` };
+        const response = await fetch("/", { headers, credentials: "omit" });
+        arguments[0]([response.status, response.headers.get("WWW-Authenticate"), await response.text()]);""")
+    assert (status, text.strip()) == (401, "this is not the token of this node") and challenge.startswith("Basic"), text
 
 
 def check_hang(page, a, c):
@@ -316,8 +467,20 @@ def check_hang(page, a, c):
     page.until("somebody lacks the last write", lambda: page.rows("#writes")[0][::2] == ["late", "1 of 2 so far"])
 
 
+def check_lost_service(page, a):
+    """The page and `doctor` name a service whose only node has died, but not one that still runs elsewhere."""
+    page.banner("Outage", "The service db has no instance left")
+    rows = [["db", "its nodes are dead"], ["web", "2 of 2 healthy"]]
+    page.until("the card keeps the service", lambda: page.rows("#services") == rows)
+    assert "service web" not in page.one("#banner").text
+    assert "the service db has no instance left" in a.cli("doctor").text
+    # An instance at another node ends the outage.
+    register(a, "db")
+
+
 def check_deaths(page, a, b, c):
     c.kill()
+    check_lost_service(page, a)
     page.banner("Degraded", f"{SHOWN_NAME} does not answer any more")
     page.until("the member is dead", lambda: page.rows("#failing")[0][0] == "dead")
     assert page.first("#members")[0] == SHOWN_NAME
@@ -416,6 +579,8 @@ def main(program, folder=None):
         check_members_and_network(page)
         check_long_value(page, a)
         check_blanks(page, a)
+        check_bytes(page, a)
+        check_typing(page)
         check_open_search(page, a)
         check_writes(page, a, b)
         check_search(page, a)
@@ -424,10 +589,14 @@ def main(program, folder=None):
             page.look(name, size)
             page.look(f"{name}-dark", size, dark=True)
         print("members, network, writes, search and services: ok", flush=True)
+        for name in ("db", "web"):
+            register(c, name)
         check_top(program, a)
         print("top: ok", flush=True)
         html, headers = ask(a, "/", "text/html")
         status, _ = ask(a, "/status")
+        rows = [["db", "1 of 1 healthy"], ["web", "3 of 3 healthy"]]
+        page.until("the services of the third node are known", lambda: page.rows("#services") == rows)
         check_hang(page, a, c)
         check_deaths(page, a, b, c)
         page.look("gone", NARROW)
@@ -439,10 +608,12 @@ def main(program, folder=None):
         print("a pair: ok", flush=True)
         check_rights(program, browser, folder)
         check_token(program, browser, folder)
+        check_guarded_cluster(program, browser, folder)
         print("tokens: ok", flush=True)
+        check_unloaded(program, browser, folder)
         check_reconnection(program, browser, folder)
         check_pause(program, browser, folder)
-        print("a restart and a pause: ok", flush=True)
+        print("a load, a restart and a pause: ok", flush=True)
         sizes = [(NARROW, "narrow"), (WIDE, "wide")]
         cell_page.check(program, lambda url, sign: Page(browser, url, folder, sign), sizes)
         print("a cell: ok", flush=True)

@@ -27,6 +27,9 @@ const publicTags = ({ tags }) =>
     .map((tag) => tag.join("="));
 const inState = ({ since_ms: since }) => `for ${duration(Math.max(1000, since))}`;
 const isMaintenance = ({ Type }) => Type === "maintenance";
+// A check's output is only there to be read, so its tabs and its kind of line ends need no escapes.
+const asProse = (text) => text.replaceAll("\t", "  ").replaceAll("\r\n", "\n");
+const onlyReadable = (things) => `Only ${things} that your token may read are shown.`;
 const instanceName = ({ ServiceID, Node }) => `${brief(ServiceID, 40)} on ${brief(Node, 40)}`;
 
 // Counts the servers in Raft's configuration. The result is undefined while the page does not have the configuration.
@@ -110,7 +113,7 @@ function showFailing() {
       ]),
       find: check.ServiceName || check.Node,
     },
-    { text: check.Output.trim() || check.Notes || "The check has no output.", kind: "output" },
+    { text: asProse(check.Output.trim() || check.Notes || "The check has no output."), kind: "output" },
   ]);
   silent.push(...excluded);
   // Many dead members must not push the first checks out of sight.
@@ -168,11 +171,19 @@ function showMembers() {
 }
 
 function showServices() {
-  const all = current("services") ?? [];
-  const tone = ({ healthy, count: total }) => (healthy === total ? "good" : healthy ? "warn" : "bad");
+  const listed = current("services") ?? [];
+  // Only the status has the services whose nodes are all dead. The list is newer, and may have one of them again.
+  const isLost = ({ name, count: total }) => total === 0 && !listed.some((it) => it.name === name);
+  const all = [...(current("status")?.services.filter(isLost) ?? []), ...listed];
+  const tone = ({ healthy, count: total }) => (!healthy ? "bad" : healthy === total ? "good" : "warn");
+  const share = ({ healthy, count: total }) => (total ? healthy / total : -1);
+  const health = ({ healthy, count: total }) =>
+    total ? `${number(healthy)} of ${number(total)} healthy` : "its nodes are dead";
+  // Without the status, the page cannot tell whether the token covers all services.
+  const isFiltered = !!current("services") && (current("status")?.hides_services || isDenied(errors.status));
   const found = all
     .filter(({ name, tags }) => matches(name, ...tags))
-    .sort((a, b) => a.healthy / a.count - b.healthy / b.count);
+    .sort((a, b) => share(a) - share(b));
   const searched = searchedService();
   // The node lists the healthiest instances first.
   const instances = (current("instances") ?? [])
@@ -187,7 +198,7 @@ function showServices() {
         ? {
             cells: [
               { text: brief(it.name), note: brief(it.tags.join(", ")), find: it.name },
-              { text: `${number(it.healthy)} of ${number(it.count)} healthy`, kind: tone(it) },
+              { text: health(it), kind: tone(it) },
             ],
           }
         : {
@@ -200,7 +211,7 @@ function showServices() {
               badge(it.health),
             ],
           },
-    { isShown: all.length > 0 },
+    { isShown: all.length > 0 || isFiltered, note: isFiltered ? onlyReadable("services") : "" },
   );
   const [healthy, total] = ["healthy", "count"].map((field) => all.reduce((sum, service) => sum + service[field], 0));
   const worst = ["bad", "warn"].find((it) => all.some((service) => tone(service) === it));
@@ -208,7 +219,13 @@ function showServices() {
     "services",
     total && `${number(healthy)} of ${number(total)}`,
     // The catalog drops the services of a dead member, so the total alone would look reassuring.
-    joined([`healthy, in ${count(all.length, "service")}`, membersIn("dead").length && "dead members not counted"], "; "),
+    joined(
+      [
+        `healthy, in ${count(all.length, isFiltered ? "readable service" : "service")}`,
+        membersIn("dead").length && "dead members not counted",
+      ],
+      "; ",
+    ),
     worst,
   );
 }
@@ -272,7 +289,7 @@ const staleWarning = () =>
   cellState() && !cellState().leader ? "The cell has no Raft leader, so this may be out of date." : "";
 
 function showLocks() {
-  const { Locks: locks = [], LeftOut: leftOut = 0 } = current("locks") ?? {};
+  const { Locks: locks = [], LeftOut: leftOut = 0, HidesKeys: isFiltered } = current("locks") ?? {};
   const found = locks.filter(({ Key, Holders, Line }) => matches(Key, ...[...Holders, ...Line].map(sessionName)));
   const note = errors.locks
     ? `The locks are not visible. ${errors.locks.message}`
@@ -280,7 +297,8 @@ function showLocks() {
         [
           leftOut &&
             `The cell omits ${count(leftOut, "further lock")}. Search for the key of a lock to see its holder.`,
-          found.length && staleWarning(),
+          isFiltered && onlyReadable("the locks of keys"),
+          (found.length || query === "") && staleWarning(),
         ],
         " ",
       );
@@ -288,8 +306,14 @@ function showLocks() {
   const waiting = locks.reduce((sum, { Waiting }) => sum + Waiting, 0);
   showTile(
     "locks",
-    current("locks") && number(locks.length + leftOut),
-    waiting ? `in use; ${count(waiting, "session")} waiting` : "in use",
+    current("locks") && (isFiltered ? "unknown" : number(locks.length + leftOut)),
+    joined(
+      [
+        isFiltered ? `your token can see ${number(locks.length + leftOut)}` : "in use",
+        waiting && `${count(waiting, "session")} waiting`,
+      ],
+      "; ",
+    ),
   );
 }
 
@@ -305,7 +329,15 @@ function showRedis() {
     },
     {
       isShown: !!(redis?.Keys || redis?.Commands || queues.length),
-      note: leftOut ? `The cell omits ${count(leftOut, "further list")}.` : "",
+      note: errors.queues
+        ? `The lists are not visible. ${errors.queues.message}`
+        : joined(
+            [
+              leftOut && `The cell omits ${count(leftOut, "further list")}.`,
+              current("locks")?.HidesKeys && onlyReadable("lists"),
+            ],
+            " ",
+          ),
     },
   );
   setText(

@@ -13,7 +13,7 @@ const MEMBERS_MAX_AGE_MS = 60000;
 const data = {};
 // The failure of each route whose latest request has failed.
 const errors = {};
-// The text in the search box.
+// The text that the page searches for.
 let query = "";
 let answeredAt = null;
 // Whether the page has seen any sign of a cell. A cell that disappears is then reported instead of being forgotten.
@@ -21,24 +21,32 @@ let hasCell = !IS_NODE;
 // The token that the reader has entered for the cell. It stays in this variable, and so ends with the page.
 let cellToken = "";
 const CELL_ROUTE = /^v1\/(kv|locks|operator|redis|session|status)\b/;
+// The refusal with which this server has rejected the browser's token. Only a reload makes the browser ask for another.
+let tokenRefusal = null;
 
-// Returns the body of a response. An error has the HTTP status in `status`, unless no response has arrived.
+// Returns the bytes of a response. An error has the HTTP status in `status`, unless no response has arrived.
 async function request(path) {
-  let response, text;
+  // Each further request would count as a guess of the token.
+  if (tokenRefusal) throw tokenRefusal;
+  const isForwarded = IS_NODE && CELL_ROUTE.test(path);
+  let response, body;
   try {
-    const headers = cellToken && CELL_ROUTE.test(path) ? { "X-Consul-Token": cellToken } : {};
+    // A node does not make the browser prompt for a token if a request has this mark.
+    const headers = { "X-Requested-With": "fetch", ...(cellToken && isForwarded && { "X-Consul-Token": cellToken }) };
     // The page's own address may contain the token as a password, and `fetch` refuses paths relative to such an address.
     const url = new URL(path, location.origin + location.pathname);
     response = await fetch(url, { headers, signal: AbortSignal.timeout(TIMEOUT_MS), cache: "no-store" });
-    text = await response.text();
+    body = new Uint8Array(await response.arrayBuffer());
   } catch {
     throw new Error("No response has arrived.");
   }
-  if (!response.ok) throw Object.assign(new Error(clip(text.trim(), 400)), { status: response.status });
-  return text;
+  if (response.ok) return body;
+  const error = Object.assign(new Error(clip(UTF8.decode(body).trim(), 400)), { status: response.status });
+  if (!isForwarded && response.headers.get("Rumormill-Refusal") === "unknown-token") tokenRefusal = error;
+  throw error;
 }
 
-const requestJson = async (path) => JSON.parse(await request(path));
+const requestJson = async (path) => JSON.parse(UTF8.decode(await request(path)));
 const isDenied = (error) => error?.status === 401 || error?.status === 403;
 const isAbsent = (error) => error?.status === 404;
 // Returns the response of a route, unless the latest request has failed.
@@ -112,6 +120,8 @@ const members = () => current("status")?.cluster.members ?? [];
 const membersIn = (state) => members().filter((member) => member.state === state);
 // The live members that are missing from the steady view, each with its `name`, `reason`, `cause` and `since_ms`.
 const exclusions = () => Object.entries(current("status")?.excluded ?? {}).map(([name, why]) => ({ name, ...why }));
+// Whether the node's store may still lack keys of other nodes.
+const isStoreLoading = () => !!current("status")?.is_loading;
 const ownName = () => data.status?.cluster.node ?? data.self?.Config.NodeName ?? location.host;
 const isServer = ({ tags }) => "coord-port" in tags;
 const searchedService = () => current("services")?.find(({ name }) => name.toLowerCase() === query.toLowerCase());
@@ -125,14 +135,19 @@ async function loadOwn() {
   // Without the status, the liveness probe shows whether the server still answers. The probe needs no token.
   if (errors.status?.status) await load("probe", "healthz", request);
   else errors.probe = errors.status;
-  if (errors.probe) return;
+  if (errors.probe || tokenRefusal) return;
   answeredAt = new Date();
   if (!IS_NODE || !data.self) await load("self", "v1/agent/self");
   if (!IS_NODE) return;
+  hasCell ||= members().some((member) => isServer(member) && member.state !== "left");
+  // A node learns the services after it has loaded its store, and would let these requests wait for seconds.
+  if (isStoreLoading()) {
+    for (const name of ["services", "checks"]) delete data[name];
+    return;
+  }
   await Promise.all([load("services", "services"), load("checks", "v1/health/state", requestChecks)]);
   const service = searchedService();
   if (service) await load("instances", `services?${new URLSearchParams({ name: service.name })}`);
-  hasCell ||= members().some((member) => isServer(member) && member.state !== "left");
 }
 
 // All reads are stale, so that a server without a quorum still shows its state.

@@ -19,30 +19,28 @@ const lookups = {};
 const orMissing = (response, fallback) =>
   response.catch((error) => (isAbsent(error) ? fallback : Promise.reject(error)));
 
-// Returns the row of an entry. An entry without a value is a prefix of further keys.
-function keyRow({ key, value, detail = "" }, { prefix, showsWholeValue } = {}) {
-  if (value === undefined) return { cells: [{ text: brief(key, 90), find: key }, "prefix"] };
+// Returns the row of an entry. An entry without a value is a prefix of further keys. A value that `isEscaped` comes from
+// the status, where the node has already escaped it.
+function keyRow({ key, value, isEscaped, detail = "" }, { prefix, showsWholeValue } = {}) {
+  const name = withLiteralBackslashes(key);
+  if (value === undefined) return { cells: [{ text: brief(name, 90), find: key }, "prefix"] };
   const isExact = key === prefix;
-  const max = !isExact ? PREVIEW_SHOWN : showsWholeValue ? Infinity : VALUE_SHOWN;
-  const note = value === "" ? "(empty)" : clip(value, max);
-  return { cells: [{ text: brief(key, isExact ? Infinity : 90), note, kind: "code", find: !isExact && key }, detail] };
+  const start = clip(value, !isExact ? PREVIEW_SHOWN : showsWholeValue ? Infinity : VALUE_SHOWN);
+  const note = isEscaped ? start : withLiteralBackslashes(start);
+  const text = brief(name, isExact ? Infinity : 90);
+  return { cells: [{ text, note: note || "(empty)", kind: "code", find: !isExact && key }, detail] };
 }
 
-// The node lists keys percent-encoded. A key that is not UTF-8 stays so.
-function decodeKey(encoded) {
-  try {
-    return decodeURIComponent(encoded);
-  } catch {
-    return encoded;
-  }
-}
+// Decodes a value. Decoding a large binary value is slow, so a preview gets only the bytes that it can need.
+const decodeValue = (bytes, isExact) => decodeBytes(isExact ? bytes : bytes.subarray(0, 4 * (PREVIEW_SHOWN + 1)));
 
 async function readNodeKeys(prefix) {
-  const keys = await requestJson(`kv?${new URLSearchParams({ prefix, limit: KEYS_SHOWN + 1 })}`);
-  const entries = keys.slice(0, KEYS_SHOWN).map(async (key) => ({
-    key: decodeKey(key),
-    value: await orMissing(request(`get?key=${key}`), "(no plain value: a Redis collection, or just deleted)"),
-  }));
+  const keys = await requestJson(`kv?prefix=${percentEncoded(prefix)}&limit=${KEYS_SHOWN + 1}`);
+  const entries = keys.slice(0, KEYS_SHOWN).map(async (encoded) => {
+    const key = percentDecoded(encoded);
+    const value = request(`get?key=${encoded}`).then((bytes) => decodeValue(bytes, key === prefix));
+    return { key, value: await orMissing(value, "(no plain value: a Redis collection, or just deleted)") };
+  });
   return { entries: await Promise.all(entries), isCut: keys.length > KEYS_SHOWN };
 }
 
@@ -60,21 +58,22 @@ async function readSessionName(id) {
   return `session ${id}`;
 }
 
-async function readCellKey(key) {
+async function readCellKey(key, isExact) {
   if (isDotSegment(key)) return { key, value: "(a browser cannot request this key: use curl --path-as-is)" };
-  const [record] = await orMissing(requestJson(`v1/kv/${encodeURIComponent(key)}?stale`), []);
+  const [record] = await orMissing(requestJson(`v1/kv/${percentEncoded(key)}?stale`), []);
   if (!record) return { key, value: "(just deleted)" };
-  const value = new TextDecoder().decode(Uint8Array.from(atob(record.Value ?? ""), (byte) => byte.charCodeAt(0)));
+  const value = decodeValue(bytesOf(atob(record.Value ?? "")), isExact);
   if (!record.Session) return { key, value };
   return { key, value, detail: { text: "locked", kind: "unknown", note: `by ${await readSessionName(record.Session)}` } };
 }
 
 // Lists one level of the cell's keys, where a slash separates the levels.
 async function readCellKeys(prefix) {
-  const path = isDotSegment(prefix) ? "" : encodeURIComponent(prefix);
+  const path = isDotSegment(prefix) ? "" : percentEncoded(prefix);
   const names = await orMissing(requestJson(`v1/kv/${path}?keys&separator=/&stale`), []);
   const keys = names.filter((key) => key.startsWith(prefix));
-  const entries = keys.slice(0, KEYS_SHOWN).map((key) => (key.endsWith("/") && key !== prefix ? { key } : readCellKey(key)));
+  const read = (key) => (key.endsWith("/") && key !== prefix ? { key } : readCellKey(key, key === prefix));
+  const entries = keys.slice(0, KEYS_SHOWN).map(read);
   return { entries: await Promise.all(entries), isCut: keys.length > KEYS_SHOWN };
 }
 
@@ -117,18 +116,30 @@ function showLookup(id, warning) {
     error && `The keys ${entries ? "may have changed" : "are not visible"}. ${error.message}`,
     isValueCut && `The value is cut at ${number(VALUE_SHOWN)} of ${number(length)} characters.`,
     entries && isCut && `These are the first ${KEYS_SHOWN} keys. Type more of the key to see others.`,
-    entries?.length === 0 && `No readable key ${prefix ? `begins with “${brief(prefix)}”` : "exists"} in this store.`,
+    entries?.length === 0 && `No readable key ${prefix ? `begins with “${brief(withLiteralBackslashes(prefix))}”` : "exists"} in this store.`,
     entries && joined([`Read at ${at.toLocaleTimeString()}.`, warning], " "),
   ];
   setText($(`${id}-note`), joined(notes, " ") || "Reading…");
 }
 
+// The card of the nodes' store says this instead of counting or denying keys that may yet arrive.
+function showUnloadedStore() {
+  fillTable("node-keys", []);
+  setText($("node-keys-note"), `The store is not loaded, so its keys are not known. ${loadingReason()}`);
+}
+
 function showLatestKeys() {
-  const { store, now_ms: now, hides_keys: hidesKeys } = current("status") ?? {};
+  const { store, now_ms: now, hides_keys: hidesKeys, binary_keys: binaryKeys = {} } = current("status") ?? {};
   const latest = store?.latest.slice(0, 5) ?? [];
+  const entries = latest.map(({ key, value, at_ms: at }, index) => ({
+    key: index in binaryKeys ? percentDecoded(binaryKeys[index]) : key,
+    value: value ?? "(no plain value)",
+    isEscaped: true,
+    detail: ago(now - at),
+  }));
   fillTable(
     "node-keys",
-    latest.map(({ key, value, at_ms: at }) => keyRow({ key, value: value ?? "(no plain value)", detail: ago(now - at) })),
+    entries.map((entry) => keyRow(entry)),
   );
   setText(
     $("node-keys-note"),
@@ -136,7 +147,7 @@ function showLatestKeys() {
       [
         store && `The store has ${count(store.keys, "key")} in ${size(store.bytes)} of ${size(store.bytes_max)}.`,
         latest.length && "These keys were written last.",
-        hidesKeys && "Only keys that your token may read are shown.",
+        hidesKeys && onlyReadable("keys"),
         "Search for a key or a prefix to read values.",
       ],
       " ",
@@ -145,20 +156,22 @@ function showLatestKeys() {
 }
 
 function showKeys() {
-  for (const [id, exists] of [
-    ["node-keys", IS_NODE],
-    ["cell-keys", hasCell],
+  for (const [id, exists, isLoading] of [
+    ["node-keys", IS_NODE, isStoreLoading()],
+    ["cell-keys", hasCell, false],
   ]) {
     $(`${id}-card`).hidden = !exists;
-    if (lookups[id]?.prefix !== query) delete lookups[id];
-    if (lookups[id] ? performance.now() >= lookups[id].dueAt : exists && query) lookUp(id);
+    if (lookups[id]?.prefix !== query || isLoading) delete lookups[id];
+    if (lookups[id] ? performance.now() >= lookups[id].dueAt : exists && query && !isLoading) lookUp(id);
     if (!lookups[id]) $(`${id}-whole`).hidden = true;
   }
   $("node-keys-read").hidden = !lookups["node-keys"];
-  if (lookups["node-keys"]) showLookup("node-keys");
+  if (isStoreLoading()) showUnloadedStore();
+  else if (lookups["node-keys"]) showLookup("node-keys", current("status")?.hides_keys && onlyReadable("keys"));
   else showLatestKeys();
   setText($("cell-keys-read"), lookups["cell-keys"] ? "Read again" : "List the top level");
-  if (lookups["cell-keys"]) return showLookup("cell-keys", staleWarning());
+  const warnings = [current("locks")?.HidesKeys && onlyReadable("keys"), staleWarning()];
+  if (lookups["cell-keys"]) return showLookup("cell-keys", joined(warnings, " "));
   fillTable("cell-keys", []);
   setText(
     $("cell-keys-note"),

@@ -4,12 +4,13 @@
 const SEARCH_DELAY_MS = 250;
 
 function render() {
-  if (!answeredAt && !errors.probe) return;
+  const isCutOff = !!(errors.probe || tokenRefusal);
+  if (!answeredAt && !isCutOff) return;
   const { tone, state, cause, effect, also } = describeState();
   $("banner").className = tone;
   for (const [id, text] of Object.entries({ state, cause, effect, name: brief(ownName()) })) setText($(id), text);
   fillList($("also"), also);
-  $("token-field").hidden = !needsCellToken();
+  $("token-field").hidden = !needsCellToken() || !!tokenRefusal;
   document.title = escaped(`${state}: ${ownName()}`);
   const datacenter = data.self?.Config.Datacenter;
   setText(
@@ -20,36 +21,52 @@ function render() {
       data.status?.version,
     ]),
   );
-  document.body.classList.toggle("stale", !!errors.probe);
+  document.body.classList.toggle("stale", isCutOff);
   document.querySelector("main").hidden = !answeredAt;
   // The cards keep the last state that the server has reported.
-  if (errors.probe) return expireLookups();
+  if (isCutOff) return expireLookups();
   document.body.classList.toggle("searching", query !== "");
   for (const show of [showFailing, showMembers, showServices, showCell, showLocks, showRedis, showKeys, showGossip])
     show();
 }
 
 // The search is part of the address, so that an operator can send a colleague a link to a key or a lock.
-function readSearch() {
-  query = new URLSearchParams(location.hash.slice(1)).get("q") ?? "";
-  if ($("search").value !== query) $("search").value = query;
+function searchByAddress() {
+  const [, encoded = ""] = location.hash.match(/[#&]q=([^&]*)/) ?? [];
+  query = percentDecoded(encoded.replaceAll("+", " "));
   for (const id of Object.keys(limits)) delete limits[id];
   render();
+}
+
+// The timer that starts the search for what the reader has typed.
+let typing;
+
+// Starts the search of a link, and shows its text in the box.
+function followLink() {
+  clearTimeout(typing);
+  searchByAddress();
+  $("search").value = escaped(withLiteralBackslashes(query));
+}
+
+// Starts the search for the text in the box. `replaceState` fires no `hashchange`, whose handler would overwrite the
+// letters that the reader has typed in the meantime.
+function searchByBox() {
+  history.replaceState(null, "", searchLink(unescaped($("search").value)));
+  searchByAddress();
 }
 
 async function refresh(loadData) {
   try {
     // A hidden page fetches nothing.
-    if (!document.hidden) await loadData().then(render);
+    if (!document.hidden && !tokenRefusal) await loadData().then(render);
   } finally {
     setTimeout(refresh, REFRESH_MS, loadData);
   }
 }
 
-let typing;
 $("search").addEventListener("input", () => {
   clearTimeout(typing);
-  typing = setTimeout(() => location.replace(searchLink($("search").value)), SEARCH_DELAY_MS);
+  typing = setTimeout(searchByBox, SEARCH_DELAY_MS);
 });
 // The form exists only because browsers expect one around a password field.
 $("token-field").addEventListener("submit", (event) => event.preventDefault());
@@ -60,7 +77,7 @@ $("token").addEventListener("change", () => {
   render();
 });
 addEventListener("hashchange", () => {
-  readSearch();
+  followLink();
   scrollTo(0, 0);
 });
 for (const button of document.querySelectorAll("button")) {
@@ -74,6 +91,6 @@ for (const button of document.querySelectorAll("button")) {
 }
 $("gossip").addEventListener("toggle", render);
 addEventListener("resize", render);
-readSearch();
+followLink();
 refresh(loadOwn);
 refresh(loadCell);

@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `page.html`, `page.css` | structure and style |
 //! | `text.js` | formatting, and the only code that inserts text |
+//! | `bytes.js` | keys and values as text, without a loss of bytes |
 //! | `data.js` | requests and their failures |
 //! | `health.js` | the banner, which shows the server's findings |
 //! | `cards.js` | failures, members, services, the cell, locks and Redis |
@@ -47,6 +48,7 @@ impl Page {
         let style = include_str!("page.css");
         let script = concat!(
             include_str!("text.js"),
+            include_str!("bytes.js"),
             include_str!("data.js"),
             include_str!("health.js"),
             include_str!("cards.js"),

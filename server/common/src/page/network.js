@@ -150,7 +150,7 @@ function showGossip() {
   setText(
     $("writes-note"),
     status.hides_keys
-      ? "Only keys that your token may read are shown."
+      ? onlyReadable("keys")
       : writes.length
         ? ""
         : "No client has written at this node since it started.",

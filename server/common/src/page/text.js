@@ -50,16 +50,18 @@ function brief(name, max = 60) {
   );
 }
 
-const clip = (text, max) => (text.length > max ? `${text.slice(0, max)}…` : text);
+// Shortens a text, but never cuts a surrogate pair in two.
+const clip = (text, max) => (text.length > max ? `${text.slice(0, max).replace(/[\ud800-\udbff]$/, "")}…` : text);
 
-// Escapes control characters, and marks that are invisible or change the direction of text. Two different names could
-// otherwise look the same.
-const CONTROLS = /[\u0000-\u001f\u007f-\u009f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/g;
-const escapeCharacter = (character) => `\\u{${character.codePointAt(0).toString(16)}}`;
+// Escapes control characters, bytes that are not UTF-8, and marks that are invisible or change the direction of text. Two
+// different names or values could otherwise look the same.
+const CONTROLS = /[\u0000-\u001f\u007f-\u009f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff\udc80-\udcff]/gu;
+const escapeCharacter = (character) =>
+  isByte(character) ? `\\x${byteAsHex(character)}` : `\\u{${character.codePointAt(0).toString(16)}}`;
 const escaped = (text) => text.replace(CONTROLS, escapeCharacter);
 
 function setText(element, text, keepsLines) {
-  const shown = keepsLines ? text.replaceAll("\t", "  ").split(/\r?\n/).map(escaped).join("\n") : escaped(text);
+  const shown = keepsLines ? text.split("\n").map(escaped).join("\n") : escaped(text);
   if (element.textContent !== shown) element.textContent = shown;
 }
 
@@ -85,7 +87,7 @@ function fillTable(id, rows) {
   });
 }
 
-const searchLink = (text) => `#${new URLSearchParams({ q: text })}`;
+const searchLink = (text) => `#q=${percentEncoded(text)}`;
 
 function fillList(list, texts) {
   while (list.children.length > texts.length) list.lastChild.remove();
