@@ -366,8 +366,12 @@ def fencing_tokens(context):
         return int(output.stdout)
 
     with empty_server(context, "original") as server:
+        server.put("/v1/kv/colour", "red")
         operate(server, "backup", file)
+        server.put("/v1/kv/colour", "green")
+        expect(not server.cli("cell", "restore", file).ok, "the restore has overwritten a key")
         last = [take_token(server) for _ in range(5)][-1]
+        expect(last < 1000, "a refused restore has raised the tokens")
     for name in ("first", "second"):
         with empty_server(context, name) as server:
             operate(server, "restore", file)

@@ -82,6 +82,17 @@ pub(crate) enum BackupError {
          --stale to save what this server has"
     )]
     Leaderless,
+    /// The keys are restored, but the fencing tokens were not raised.
+    #[error(
+        "the keys are restored, but new fencing tokens may be lower than those of the backup's cell ({why}). To raise them, \
+         send `PUT /v1/redis/data?restore={index}` with write access to all keys, once all servers run this release"
+    )]
+    LowTokens {
+        /// The highest index in the backup.
+        index: u64,
+        /// Why the tokens were not raised.
+        why: String,
+    },
     /// The termination signals cannot be handled.
     #[error("the system refused to handle signals: {0}")]
     Signals(io::Error),
@@ -312,6 +323,23 @@ fn whole_number(value: &Value) -> Option<u64> {
     }
 }
 
+/// Raises the cell's fencing tokens, and only warns if the cell refuses: a cell with a server of an older release can
+/// still be restored, and so can a part of the keys with a token for that part.
+fn raise_tokens(client: &Client, index: u64) -> Result<(), BackupError> {
+    let why = match redis_data::raise_tokens(client, index) {
+        Ok(()) => return Ok(()),
+        // An older server takes the request for a part of a backup, and complains about its body.
+        Err(ClientError::Refused { status: 400, .. }) => {
+            "the server runs an older release".to_owned()
+        }
+        Err(ClientError::Refused { why, .. }) => why,
+        Err(error) => return Err(BackupError::LowTokens { index, why: error.to_string() }),
+    };
+    let why = escape(&why).into_owned();
+    tell(format_args!("kv-demo: {}", BackupError::LowTokens { index, why }));
+    Ok(())
+}
+
 /// Restores all keys of a backup, or none, and likewise the data of Redis' clients. Backups contain neither
 /// sessions nor locks.
 pub(crate) fn restore(
@@ -327,13 +355,6 @@ pub(crate) fn restore(
     let keys_len: usize = keys.iter().map(|(key, content)| key.len() + content.value.len()).sum();
     progress.set_expected(keys_len + redis.as_ref().map_or(0, DataSnapshot::writes_len));
     let turn = Turn::take(client).map_err(RestoreError::Unseen)?;
-    // The tokens come first, because clients may take locks as soon as they find their keys.
-    let tokens_refused = match redis_data::raise_tokens(client, index) {
-        Ok(()) => None,
-        // A cell with a server of an older release can still be restored, and so can a part of the keys with a token for it.
-        Err(refusal @ ClientError::Refused { .. }) => Some(refusal),
-        Err(error) => return Err(RestoreError::Unseen(error).into()),
-    };
     let mut cell = DataRestorer { client, progress: &progress, turn: &turn };
     let plan = match redis {
         Some(redis) => {
@@ -361,13 +382,8 @@ pub(crate) fn restore(
     let Restored { keys, held, ended, free } = restored?;
     turn.finish();
     progress.finish();
-    if let Some(refusal) = tokens_refused {
-        tell(format_args!(
-            "kv-demo: new fencing tokens may be lower than those of the backup's cell. To raise them, repeat the restore with a \
-             token for all keys, once all servers run this release. The cell said: {}",
-            escape(&refusal.to_string())
-        ));
-    }
+    // The tokens come last, because they never become small again, and a refused restore must change nothing.
+    raise_tokens(client, index)?;
     if is_json {
         let summary = json!({ "keys": keys, "redis_keys": redis_keys, "held": held, "ended": ended, "free": free });
         return Ok(writeln!(out, "{}", escape_json(&summary.to_string()))?);

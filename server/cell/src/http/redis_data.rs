@@ -95,9 +95,10 @@ struct RestorePart<'a> {
 async fn raise_tokens(request: ApiRequest<'_>, index: u64) -> Result<Response, HttpError> {
     let floor = index.max(wall_us());
     if floor > TOKEN_FLOOR_MAX {
-        return Err(HttpError::bad_request(format!(
+        let why = format!(
             "fencing tokens cannot be raised to {floor}: check the backup's indexes and this server's clock"
-        )));
+        );
+        return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, why));
     }
     request.client.record_change(&[]);
     match request.api.handle.write(Command::RaiseTokens(floor), None).await {
@@ -108,7 +109,7 @@ async fn raise_tokens(request: ApiRequest<'_>, index: u64) -> Result<Response, H
     }
 }
 
-/// Applies a part of a backup, and responds with the new version. With `?restore`, begins a restore instead.
+/// Applies a part of a backup, and responds with the new version. With `?restore`, completes a restore instead.
 pub(super) async fn import(mut request: ApiRequest<'_>) -> Result<Response, HttpError> {
     if let Some(index) = request.params(&["restore"])?.optional_number("restore")? {
         return raise_tokens(request, index).await;

@@ -165,7 +165,7 @@ impl<'a> Client<'a> {
         {
             found = Err(fault);
         }
-        if found.as_ref().is_ok_and(|command| command.name == "ping")
+        if found.as_ref().is_ok_and(|command| self.session.is_probe(command.name))
             && let Err(error) = self.check_founded().await
         {
             found = Err(read_error(error));

@@ -402,6 +402,12 @@ impl Session {
         self.subscriptions_len > 0
     }
 
+    /// Returns whether a command asks if the server is ready. A subscriber's `PING` only keeps its connection alive.
+    #[must_use]
+    pub fn is_probe(&self, command: &str) -> bool {
+        command == "ping" && !self.is_subscribed()
+    }
+
     // ── Permission ──────────────────────────────────────────────────────────────────────────────
 
     /// Returns whether the client has given a valid secret, or needs none.

@@ -50,6 +50,8 @@ fn clients_can_connect_publish_and_inspect_the_cluster() {
     assert!(fixture.send("GOSSIP MEMBERS").starts_with("*1 "));
     assert!(fixture.send("GOSSIP HEALTH").starts_with("*12 "));
     fixture.check(&[("MULTI", "+OK"), ("ECHO a", "+QUEUED"), ("EXEC", "*1 $1 a")]);
+    fixture.send("SUBSCRIBE c");
+    fixture.check(&[("PING", "*2 $4 pong $0 ")]);
 }
 
 #[test]
