@@ -70,6 +70,12 @@ pub enum EdgeListProblem {
          in quotes; {FORMATS}"
     )]
     Unclear,
+    /// A file without headings has regular columns between its commas, and others between its blanks.
+    #[error(
+        "both commas and blanks split its lines into columns: write one link per line, and names with blanks or commas \
+         in quotes. If commas separate the columns, the heading `source,target` says so too"
+    )]
+    CommasOrBlanks,
     /// The table contains nodes instead of links.
     #[error("a table of nodes: name the table of links, with the columns Source and Target")]
     NodesOnly,

@@ -35,7 +35,15 @@ use top::FirstRow;
 pub(super) fn read(text: &str) -> Result<Raw<'_>, Found> {
     let sheet = Sheet::new(text).map_err(|problem| (None, problem))?;
     let sheet = sheet.with_aligning_tabs().unwrap_or(sheet);
-    read_sheet(text, sheet).or_else(|error| {
+    let first_guess = read_sheet(text, sheet);
+    // A file is not ambiguous if only blanks make links of its lines.
+    if sheet.has_rival_blanks()
+        && matches!(top::header(sheet), Ok(None))
+        && (first_guess.is_ok() || sheet.with_commas_in_names().is_none())
+    {
+        return Err((sheet.rows().next().map(|row| row.line), EdgeListProblem::CommasOrBlanks));
+    }
+    first_guess.or_else(|error| {
         if let (Some(line), EdgeListProblem::NoPair { .. }) = error && sheet.has_double_tab(line) {
             let reason = "two tabs in a row leave a cell empty: fill the cell, or put only one tab between the fields";
             return Err((Some(line), malformed(reason)));

@@ -2,6 +2,7 @@
 
 use core::iter::once;
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use crate::topology::file::attribute::Attribute;
 use crate::topology::file::delay;
@@ -112,6 +113,33 @@ impl<'a> Sheet<'a> {
         let is_link = |row: Row<'_>| matches!(&row.fields[..], [a, b, number] if is_name(a) && is_name(b) && number.parse::<f64>().is_ok());
         let sheet = Self { style: Style::Blanks, ..self };
         (self.style == Style::Mark(',') && sheet.rows().all(is_link)).then_some(sheet)
+    }
+
+    /// Returns whether commas separate the fields, although blanks split the lines into regular columns too, as they do in
+    /// `192.0.2.7,5001 192.0.2.7,5002,1`. Blanks beside a comma, within quotes or before a unit split nothing.
+    pub(super) fn has_rival_blanks(self) -> bool {
+        if self.style != Style::Mark(',') {
+            return false;
+        }
+        let lines = records(self.text).filter_map(|(_, row)| content(row)).take(SAMPLE_LINES);
+        let lines = lines.map(|line| self.brackets.contents(line).unwrap_or(line));
+        // A title or a count above the links has no comma.
+        let lines = lines.skip_while(|line| !line.contains(','));
+        let lines: Vec<_> = lines.map(|line| without_quoted(without_attributes(line))).collect();
+        let is_unit = |word: &str| word.split(',').next().and_then(delay::length_of).is_some();
+        let (mut widths, mut are_all_tuples) = (BTreeSet::new(), true);
+        for line in &lines {
+            let words = words(line, char::is_whitespace);
+            let touches_comma =
+                words.iter().any(|word| word.starts_with(',') || word.ends_with(','));
+            if words.len() < 2 || touches_comma || words[1..].iter().any(|word| is_unit(word)) {
+                return false;
+            }
+            widths.insert((words.len(), self.style.fields(line).len()));
+            // Lists of neighbours differ in length, but each neighbour has the same form.
+            are_all_tuples &= words.iter().all(|word| word.contains(','));
+        }
+        lines.len() > 1 && (widths.len() == 1 || are_all_tuples)
     }
 
     /// Reads tabs as blanks if they only align the rows below a header such as `from   to   weight`.

@@ -231,3 +231,24 @@ fn a_delay_behind_a_colon_does_not_become_a_node() {
     }
     assert_eq!(links("1: 2 s\ns: 2\n"), ["1-2", "1-s", "2-s"]);
 }
+
+#[test]
+fn columns_between_both_commas_and_blanks_are_refused_and_both_ways_out_work() {
+    let ring = "h,1 h,2,1 h,4,1\nh,2 h,3,1 h,1,1\nh,3 h,4,1 h,2,1\nh,4 h,1,1 h,3,1\n";
+    let row = "h,1 h,2,1\nh,2 h,1,1 h,3,1\nh,3 h,2,1\n";
+    let cities = "New York,Boston\nBoston,San Jose\n";
+    for text in [ring, &format!("4\n{ring}"), row, "a,1 b,2\nb,2 c,3\n", cities] {
+        let error = refusal(text);
+        assert!(error.contains("both commas and blanks split its lines"), "{text}: {error}");
+    }
+    for text in [
+        &format!("source,target\n{cities}"),
+        "\"New York\",Boston\nBoston,\"San Jose\"\n",
+        "\"a,1\" \"b,2\"\n\"b,2\" \"c,3\"\n",
+        "a, b, 5\nb, c, 7\n",
+        "a,b,5 ms\nb,c,7 ms\n",
+        "New York,Boston\nBoston,Austin\n",
+    ] {
+        assert_eq!((names(text).len(), links(text).len()), (3, 2), "{text}");
+    }
+}
