@@ -160,3 +160,24 @@ fn the_liveness_check_needs_no_token() {
     drop(node);
     assert!(!succeeds(&["doctor", "--alive"]));
 }
+
+#[test]
+fn a_lone_node_and_a_node_that_has_just_started_have_no_problem() {
+    let dir = Dir::new("doctor-start");
+    let code = |node: &Node| {
+        let output = binary().args(["doctor", "--http", &node.http.to_string()]).output().unwrap();
+        (output.status.code(), String::from_utf8(output.stdout).unwrap())
+    };
+    let expect_health = |node: &Node| {
+        let (code, text) = code(node);
+        assert_eq!(code, Some(0), "{text}");
+    };
+    let trial = Node::start(&dir, "trial", &[]);
+    expect_health(&trial);
+    expect_health(&Node::start(&dir, "joiner", &["--join", &trial.join()]));
+    let data = dir.path().join("data");
+    let first = Node::start(&dir, "first", &["--data-dir", data.to_str().unwrap()]);
+    let lost = Node::start(&dir, "lost", &["--join", &format!("127.0.0.1:{}", free_ports(1))]);
+    expect_health(&first);
+    assert_eq!(code(&lost).0, Some(1));
+}

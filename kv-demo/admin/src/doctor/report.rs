@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use kv_basics::refusal_code::RefusalCode;
+use kv_status::answers::StatusView;
 use kv_status::diagnosis::{CellReport, Evidence, FailingCheck, is_loopback};
 use kv_status::member_role::SERVED_CELL;
 use kv_status::port_diagnosis;
@@ -17,6 +18,8 @@ const SERVERS: &str = "v1/operator/raft/configuration?stale";
 const SETTLING_CHECKS: usize = 10;
 /// Pause between those requests.
 const SETTLING_INTERVAL: Duration = Duration::from_millis(200);
+/// Age in milliseconds up to which a member that is not ready is given time to finish an ordinary start.
+const START_MS: u64 = 3_000;
 /// Timeout for connecting to a seed.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -30,6 +33,7 @@ pub(super) struct Report {
 
 impl Report {
     pub(super) fn collect(client: &NodeClient) -> Result<Self, RequestError> {
+        await_start(client)?;
         let is_server = port_diagnosis::is_cell(&client.addr);
         let mut report = Self { evidence: Evidence::new(is_server), gaps: Vec::new() };
         report.collect_gossip(client)?;
@@ -101,6 +105,24 @@ impl Report {
     pub(super) const fn kind(&self) -> &'static str {
         if self.evidence.is_server { "server" } else { "node" }
     }
+}
+
+/// Waits while a member has only just started and is not ready. Until its seeds have had the time to answer, an ordinary start
+/// looks like a fault.
+fn await_start(client: &NodeClient) -> Result<(), RequestError> {
+    let is_starting = |status: StatusView| {
+        let view = status.cluster;
+        status.unready.is_some()
+            && view.members.iter().any(|it| it.name == view.node && it.since_ms < START_MS)
+    };
+    // A member that restarts again and again stays young.
+    for _ in 0..u128::from(START_MS) / SETTLING_INTERVAL.as_millis() {
+        if !is_starting(client.status()?) {
+            break;
+        }
+        std::thread::sleep(SETTLING_INTERVAL);
+    }
+    Ok(())
 }
 
 /// Returns the checks that do not pass. If the request fails, a failing service still gets its note.

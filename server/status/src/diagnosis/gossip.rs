@@ -194,22 +194,9 @@ fn seed_finding(evidence: &Evidence, silent: &[&str]) -> Option<Problem> {
         let fix = "give --join its gossip port, 7946 by default";
         return Some(Problem::new(format!("{} is {cause}", change.member), fix));
     }
-    // The node is alone because all others failed.
-    if !silent.is_empty() {
+    // The node is alone because all others failed, or because it has nobody to ask.
+    if !silent.is_empty() || evidence.view.seeds_waiting == 0 {
         return None;
-    }
-    if evidence.view.seeds_waiting == 0 {
-        if !is_alone_without_seeds(evidence) {
-            return None;
-        }
-        let fix = if own_addr(&evidence.view).is_some_and(|own| own.parse().is_ok_and(is_loopback))
-        {
-            "if there are other members on this host, join one: kv-demo join HOST:PORT. For other hosts, first give \
-             the node another --bind or --advertise than a loopback address"
-        } else {
-            "if there are other members, join one: kv-demo join HOST:PORT"
-        };
-        return Some(Problem::new("the node is alone and has no seeds", fix));
     }
     let what = last.map_or_else(
         || "no seed has answered yet".to_owned(),
@@ -221,6 +208,18 @@ fn seed_finding(evidence: &Evidence, silent: &[&str]) -> Option<Problem> {
         "check that its host is up and runs a node at this address, and that firewalls let UDP and TCP through to it"
     };
     Some(Problem::new(what, fix))
+}
+
+/// Says how a lone node finds others. This is only a note, because every cluster begins so, and a trial stays so.
+pub(super) fn no_seeds_note(evidence: &Evidence) -> Option<Problem> {
+    let fix = if own_addr(&evidence.view).is_some_and(|own| own.parse().is_ok_and(is_loopback)) {
+        "if there are other members on this host, join one: kv-demo join HOST:PORT. For other hosts, first give \
+         the node another --bind or --advertise than a loopback address"
+    } else {
+        "if there are other members, join one: kv-demo join HOST:PORT"
+    };
+    is_alone_without_seeds(evidence)
+        .then(|| Problem::new("the node is alone and has no seeds", fix))
 }
 
 /// Reports a node whose only other members are servers of a cell.

@@ -36,6 +36,8 @@ use crate::membership::problems::{Problem, Problems};
 
 /// The words after which a node names the members or seeds that it awaits. The fix follows after the last colon.
 pub const WAITS_FOR: &str = "the node waits for ";
+/// The reason why a node without seeds is not ready in its first seconds. That wait ends by itself.
+pub const MAY_BE_KNOWN: &str = "the node is waiting for members that may know it";
 /// The start of a warning in which a node names the nodes that it has lost. The fix follows after the last colon.
 pub const ALONE_AFTER_LOSING: &str = "the node is alone after losing ";
 /// The problem of a node that denies acknowledged keys, because they did not fit.
@@ -71,7 +73,8 @@ pub fn diagnose(evidence: &Evidence) -> Vec<Problem> {
     if found.is_empty()
         && let Some(why) = &evidence.unready
     {
-        found.push(Problem::new(why, "wait a moment, then ask again"));
+        let is_note = why == MAY_BE_KNOWN;
+        found.push(Problem { is_note, ..Problem::new(why, "wait a moment, then ask again") });
     }
     // Health checks rely on the exit code of `doctor`. They must not restart every node when one application fails or
     // stores too much.
@@ -80,7 +83,7 @@ pub fn diagnose(evidence: &Evidence) -> Vec<Problem> {
     let notes = notes.chain(cell::redis_notes(evidence)).chain(cell::tags_note(&evidence.view));
     let notes = notes.chain(gossip::route_notes(evidence)).chain(gossip::unmet_note(evidence));
     let notes = notes.chain(isolation_note(evidence)).chain(gossip::address_note(evidence));
-    let notes = notes.chain(gossip::tunnel_note(evidence));
+    let notes = notes.chain(gossip::tunnel_note(evidence)).chain(gossip::no_seeds_note(evidence));
     // A cell of one server is healthy if its seed is its own public address.
     let notes =
         notes.chain(evidence.is_server.then(|| gossip::still_alone_finding(evidence)).flatten());

@@ -66,6 +66,15 @@ fn a_node_that_is_well_has_no_findings() {
 }
 
 #[test]
+fn a_first_node_has_only_notes() {
+    let mut first = evidence(&[]);
+    first.unready = Some(MAY_BE_KNOWN.to_owned());
+    assert_eq!(diagnose(&first).iter().map(|it| it.is_note).collect::<Vec<_>>(), [true, true]);
+    first.unready = Some("the node is leaving".to_owned());
+    assert!(!diagnose(&first)[0].is_note);
+}
+
+#[test]
 fn blocked_udp_is_a_note_with_a_tunnel_and_a_fault_without() {
     let found = diagnose(&evidence(&[("b", Reach::Tunneled), ("c", Reach::StreamsOnly)]));
     let found: Vec<_> = found.iter().map(|it| (&*it.what, it.is_note)).collect();
