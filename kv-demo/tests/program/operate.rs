@@ -143,7 +143,7 @@ fn a_leave_that_gives_up_keys_has_an_exit_code_of_its_own() {
     a.get("/add?key=k&val=v");
     let output = run_at(&a, &["leave"]);
     assert_eq!(output.status.code(), Some(3), "{output:?}");
-    let left = "a has left its cluster and ended; nobody is left who has what it wrote\n";
+    let left = "a has left its cluster and ended; it was the last node and keeps nothing on a disk, so its keys are gone\n";
     assert_eq!(String::from_utf8(output.stdout).unwrap(), left);
     assert!(a.wait_end().success(), "{}", a.log());
 }
