@@ -267,3 +267,35 @@ fn no_route_performs_a_write_whose_condition_it_does_not_support() {
         assert!(request(node.http, line, "").ends_with("\r\n\r\nv"), "{line}");
     }
 }
+
+#[test]
+fn every_own_route_that_writes_refuses_an_unknown_parameter() {
+    let dir = Dir::new("unknown-parameter");
+    let (node, cell) = (Node::start(&dir, "n", &[]), Cell::start(&dir));
+    let writes = |&(method, path): &(&str, &str)| {
+        !path.starts_with("/v1/") && (method != "GET" || ["/add", "/del"].contains(&path))
+    };
+    let at_node = http_routes().filter(writes).map(|route| (node.http, route));
+    let at_cell = [
+        ("PUT", "/v1/operator/raft/voter"),
+        ("PUT", "/v1/redis/data"),
+        ("POST", "/keys/install"),
+        ("POST", "/keys/use"),
+        ("POST", "/keys/remove"),
+    ];
+    let send = |addr: SocketAddr, method: &str, path: &str| {
+        let url = format!("http://{addr}{}?ttl=1", path.replace('*', "k"));
+        let request = ureq::http::Request::builder().method(method).uri(url);
+        let request = request.header("kv-demo-operator", "1").body("").unwrap();
+        let mut response = crate::common::lenient_http().run(request).unwrap();
+        (response.status().as_u16(), response.body_mut().read_to_string().unwrap())
+    };
+    for (addr, (method, path)) in at_node.chain(at_cell.map(|route| (cell.http, route))) {
+        let (status, text) = send(addr, method, path);
+        assert!(status == 400 && text.contains("`ttl`"), "{method} {path}: {status} {text}");
+    }
+    assert_eq!(node.get("/kv/k").0, 404);
+    wait_for("Consul's route ignores it", || {
+        (send(cell.http, "PUT", "/v1/kv/k").0 == 200).then_some(())
+    });
+}

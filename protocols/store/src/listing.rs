@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use crate::element::{CollectionKind, Element};
 use crate::log::RowId;
 use crate::store::Store;
 use crate::vector::VersionVector;
@@ -17,7 +18,8 @@ const FIRST_WINDOW_PAGES: usize = 16;
 /// Factor by which the window grows when it does not hold a requested page.
 const WINDOW_GROWTH: usize = 8;
 
-/// A sorted window of a store's keys. The keys take memory a second time, so drop the listing when it is not used.
+/// A sorted window of a store's keys of all types. The keys take memory a second time, so drop the listing when it is
+/// not used.
 ///
 /// Sorting a million keys takes far longer than reading them once, and most clients want only a few pages. So the first
 /// page copies and sorts only the keys of the next few pages. Each request outside this window reads the table again for
@@ -101,12 +103,20 @@ impl Listing {
         let keys = self.keys.range::<[u8], _>((first, Unbounded));
         let (mut page, mut gone) = (Vec::new(), Vec::new());
         for key in keys.take_while(|key| key.starts_with(prefix)) {
-            match store.table.find(key) {
-                _ if page.len() == limit => break,
-                Some(row) if store.is_live(row) => page.push(Bytes::copy_from_slice(key)),
-                // Until the totals have noticed an expiry, they would not report a revival either.
-                Some(row) if store.live.all.contains(row) => {}
-                _ => gone.push(key.clone()),
+            if page.len() == limit {
+                break;
+            }
+            let row = store.table.find(key);
+            // Until the totals have noticed an expiry, they would not report a revival either.
+            let is_counted = || {
+                row.is_some_and(|row| store.live.all.contains(row))
+                    || CollectionKind::ALL.iter().any(|&kind| store.count_elements(kind, key) > 0)
+            };
+            if row.is_some_and(|row| store.is_live(row)) || store.collections(key).next().is_some()
+            {
+                page.push(Bytes::copy_from_slice(key));
+            } else if !is_counted() {
+                gone.push(key.clone());
             }
         }
         for key in gone {
@@ -141,7 +151,7 @@ impl Store {
     }
 
     /// Returns the key of a row that holds a visible string or counter.
-    pub(crate) fn live_key(&self, row: RowId) -> Option<&[u8]> {
+    fn live_key(&self, row: RowId) -> Option<&[u8]> {
         self.table.key(row).filter(|_| !self.is_element(row) && self.is_live(row))
     }
 
@@ -176,17 +186,18 @@ impl Store {
         let reads_all = revivals.is_none()
             || self.has_unlogged_keys()
             || written().nth(self.live.all.len()).is_some();
+        // The index names each collection once, however many elements it has.
+        let collections = reads_all.then(|| self.collection_keys()).into_iter().flatten();
         let rows: Box<dyn Iterator<Item = RowId>> = if reads_all {
-            Box::new(self.candidate_rows(RowId(0)))
+            Box::new(self.candidate_rows(RowId(0)).filter(|&row| !self.is_element(row)))
         } else if revivals == Some(self.live.revivals) {
             Box::new(written())
         } else {
             Box::new(written().chain(self.live.revived.iter()))
         };
-        let is_listed = |&row: &RowId| {
-            (self.live.all.contains(row) || self.is_live(row)) && !self.is_element(row)
-        };
-        rows.filter(is_listed).filter_map(|row| self.table.key(row))
+        let is_listed = |&row: &RowId| self.live.all.contains(row) || self.is_live(row);
+        let keys = rows.filter(is_listed).filter_map(|row| self.table.key(row));
+        keys.map(|key| Element::of(key).map_or(key, |element| element.key)).chain(collections)
     }
 }
 
@@ -195,6 +206,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::element::ElementUpdate;
     use crate::origin::Origin;
     use crate::store::{Limits, Now, SetOptions};
 
@@ -301,19 +313,24 @@ mod tests {
 
         #[test]
         fn pages_show_what_is_there_in_order(
-            steps in proptest::collection::vec((any::<bool>(), "[ab]{1,4}"), 0..200),
+            steps in proptest::collection::vec((0..4, "[ab]{1,4}"), 0..200),
             prefix in "[ab]{0,2}",
             limit in 1_usize..9,
         ) {
             let (mut store, mut listing) = (store(), Listing::default());
             let mut model = BTreeSet::new();
             let mut after = String::new();
-            for (is_set, key) in steps {
-                if is_set {
+            for (step, key) in steps {
+                if step == 0 {
                     store.set(NOW, key.as_bytes(), b"", SetOptions::default()).unwrap();
+                    model.insert(key);
+                } else if step == 1 {
+                    let member = Element { kind: CollectionKind::Set, key: key.as_bytes(), name: b"x" };
+                    store.change_element(NOW, &member, ElementUpdate::Join, None).unwrap();
                     model.insert(key);
                 } else {
                     store.delete(NOW, key.as_bytes());
+                    store.remove_elements(NOW, key.as_bytes());
                     model.remove(&key);
                 }
                 let expected = model.iter().filter(|key| key.starts_with(&prefix) && **key > after);

@@ -30,6 +30,11 @@ pub enum QueryError {
         /// Names that the route accepts.
         known: String,
     },
+    /// A parameter of a route that has none.
+    #[error(
+        "this request takes no parameters, so nothing was changed: remove `{0}`, or write `?` inside a key as %3F"
+    )]
+    Unexpected(String),
     /// An unknown parameter that differs from a known name by a typing error.
     #[error("unknown parameter `{given}`: did you mean `{meant}`?")]
     Misspelt {
@@ -72,6 +77,12 @@ impl QueryParams {
             Some(given) => Err(QueryError::Unknown { given, known: known.join(" and ") }),
             None => Ok(params),
         }
+    }
+
+    /// Refuses every parameter, for one of the project's own routes that changes something and has no parameters.
+    pub fn expect_none(query: Option<&str>) -> Result<(), QueryError> {
+        let (_, unknown) = Self::partition(query, &[]);
+        unknown.into_iter().next().map_or(Ok(()), |given| Err(QueryError::Unexpected(given)))
     }
 
     /// Parses the query of a route of Consul's API. Ignores parameters that are not in `known`, as Consul does, but logs

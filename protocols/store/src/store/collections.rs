@@ -31,6 +31,11 @@ impl Store {
         self.collections.owners.len()
     }
 
+    /// Returns the keys of all collections in the index. Some may have expired.
+    pub(crate) fn collection_keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.collections.owners.values().map(|owner| &*owner.key)
+    }
+
     /// Returns whether an item is an element of a collection.
     pub(crate) fn is_element(&self, id: RowId) -> bool {
         self.table.key(id).is_some_and(|key| Element::of(key).is_some())

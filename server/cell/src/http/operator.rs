@@ -48,6 +48,7 @@ pub(super) async fn remove_server(request: ApiRequest<'_>) -> Result<Response, H
 
 /// Makes a learner a voter.
 pub(super) async fn promote_server(request: ApiRequest<'_>) -> Result<Response, HttpError> {
+    request.refuse_unknown_params(&["id"])?;
     let operation = Operation::Promote(require_server(&request)?);
     start_operation(request, operation).await
 }

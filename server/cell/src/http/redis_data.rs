@@ -111,6 +111,7 @@ async fn raise_tokens(request: ApiRequest<'_>, index: u64) -> Result<Response, H
 
 /// Applies a part of a backup, and responds with the new version. With `?restore`, completes a restore instead.
 pub(super) async fn import(mut request: ApiRequest<'_>) -> Result<Response, HttpError> {
+    request.refuse_unknown_params(&["restore"])?;
     if let Some(index) = request.params(&["restore"])?.optional_number("restore")? {
         return raise_tokens(request, index).await;
     }

@@ -82,6 +82,12 @@ impl ApiRequest<'_> {
         Ok(params)
     }
 
+    /// Refuses all parameters but `known` and the datacentre. This is for a write whose route Consul does not have.
+    pub(super) fn refuse_unknown_params(&self, known: &[&'static str]) -> Result<(), HttpError> {
+        QueryParams::read(self.head.uri.query(), &[known, &[params::DATACENTER]].concat())?;
+        Ok(())
+    }
+
     /// Returns the consistency mode of a read that has no other parameters.
     pub(super) fn freshness(&self) -> Result<Freshness, HttpError> {
         params::freshness(&self.params(READ_PARAMS)?)

@@ -111,8 +111,9 @@ where
         })
     };
     let (list, install) = (respond.clone(), respond.clone());
-    let install = post(move |credential: KeyCredential, body: Bytes| {
-        install(Ok(KeyRequest::Install(body)), credential)
+    let install = post(move |credential: KeyCredential, RawQuery(query), body: Bytes| {
+        let checked = QueryParams::expect_none(query.as_deref()).map_err(HttpError::from);
+        install(checked.map(|()| KeyRequest::Install(body)), credential)
     });
     Router::new()
         .route(

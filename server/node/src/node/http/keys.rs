@@ -18,6 +18,7 @@ use rumormill::AskId;
 use tokio::runtime;
 
 use super::operate::Operator;
+use super::query::QueryParams;
 use super::state::HttpState;
 use crate::node::command::Command;
 use crate::permit::Permit;
@@ -66,6 +67,7 @@ pub(super) async fn install(
     operator: KeyOperator,
     mut request: Request,
 ) -> KeysResponse {
+    QueryParams::expect_none(request.uri().query())?;
     DefaultBodyLimit::max(BODY_LEN_MAX).apply(&mut request);
     let text = Bytes::from_request(request, &()).await;
     let text = text.map_err(|error| HttpError::new(error.status(), error.body_text()))?;

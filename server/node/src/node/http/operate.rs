@@ -177,7 +177,9 @@ type LeaveResponse = Result<([(&'static str, &'static str); 1], String), HttpErr
 pub(super) async fn leave(
     State(state): State<HttpState>,
     Operator(permit): Operator,
+    RawQuery(query): RawQuery,
 ) -> LeaveResponse {
+    QueryParams::expect_none(query.as_deref())?;
     leave_and_report(&state, &permit, false).await
 }
 
@@ -185,7 +187,9 @@ pub(super) async fn leave(
 pub(super) async fn decommission(
     State(state): State<HttpState>,
     Operator(permit): Operator,
+    RawQuery(query): RawQuery,
 ) -> LeaveResponse {
+    QueryParams::expect_none(query.as_deref())?;
     leave_and_report(&state, &permit, true).await
 }
 
