@@ -40,7 +40,7 @@ pub struct Import {
     pub replaces: bool,
     /// Whether to keep the target's keys, except those with the same names.
     pub adds: bool,
-    /// Whether clients may switch over although the target cannot hold all keys or functions.
+    /// Whether clients may switch over although the target cannot hold all keys, parts of values, or functions.
     pub is_partial: bool,
 }
 
@@ -115,8 +115,7 @@ impl Import {
                 databases.target_of(db).map_or(Ok(()), |to| target.clear(to))?;
             }
         }
-        // No node has functions, so whoever imports into a node has chosen to do without them.
-        let mut libraries = Libraries::new(self.is_partial || target.is_node());
+        let mut libraries = Libraries::new(self.is_partial);
         libraries.copy(&mut source, &mut target)?.iter().for_each(|line| tell(line));
         let Survey { causes, large, .. } = survey;
         let copier = Copier::new(source, target, databases, large, keeps_own_keys);
@@ -138,8 +137,7 @@ impl Import {
         outcome
     }
 
-    /// Reports everything that the target cannot hold, and refuses to start if that includes keys, unless the
-    /// user accepts the loss.
+    /// Reports everything that the target cannot hold, and refuses to start unless the user accepts the loss.
     fn report_unsupported(
         &self,
         survey: &Survey,
@@ -152,7 +150,8 @@ impl Import {
         for (loss, group) in &survey.reduced {
             tell(&format!("{addr} can only hold a part of {}", describe_group(loss, group)));
         }
-        let keys: u64 = survey.refused.values().map(|group| group.count).sum();
+        let groups = survey.refused.values().chain(survey.reduced.values());
+        let keys: u64 = groups.map(|group| group.count).sum();
         if keys > 0 && !self.is_partial {
             return Err(ImportError::Unheld { addr: addr.clone(), keys });
         }
@@ -458,7 +457,14 @@ impl<I: Fn() -> Intent, T: FnMut(&str)> Follower<'_, I, T> {
         // The survey has not seen the values that were written after it.
         let mut reduced = BTreeMap::<&str, KeyGroup>::new();
         for ((db, key), loss) in &self.copier.reduced {
-            reduced.entry(loss).or_default().add(*db, key);
+            if self.import.is_partial {
+                reduced.entry(loss).or_default().add(*db, key);
+            } else {
+                self.copier
+                    .differing
+                    .entry((*db, key.clone()))
+                    .or_insert_with(|| (*loss).to_owned());
+            }
         }
         for (loss, group) in &reduced {
             let addr = &self.import.to.addr;

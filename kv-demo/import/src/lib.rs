@@ -141,9 +141,9 @@ pub enum ImportError {
         /// Numbers of the databases with keys.
         used: String,
     },
-    /// The target cannot hold some keys, which were listed before.
+    /// The target cannot hold some keys or parts of them, which were listed before.
     #[error(
-        "{addr} cannot hold {keys} keys, as listed above, and nothing was copied: skip them with --partial{}",
+        "{addr} cannot hold {keys} keys or parts of them, as listed above, and nothing was copied: accept that with --partial{}",
         ", or take them to a server that can hold them"
     )]
     Unheld {

@@ -35,6 +35,12 @@ fn a_node_names_what_it_does_not_keep_before_the_copy_begins() {
     assert!(!output.status.success() && said.contains("lists (jobs in database 0)"), "{said}");
     assert_eq!(new.say("dbsize"), ":0");
     assert_eq!(old.say("del jobs"), ":1", "it takes writes");
+    let code = "#!lua name=shop\\nredis.register_function('f', function() end)";
+    assert_eq!(old.say(&format!("function load \"{code}\"")), "shop");
+    let refused = import();
+    let said = String::from_utf8_lossy(&refused.stderr);
+    assert!(!refused.status.success() && said.contains("--partial"), "{said}");
+    assert_eq!(old.say("function flush"), "+OK");
     let output = import();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     assert_eq!(new.say("get color"), "green");

@@ -326,7 +326,7 @@ fn start_rewriting_proxy(server: &str, from: Vec<u8>, to: &'static [u8]) -> Stri
 
 #[test]
 #[ignore = "needs redis-server"]
-fn expiry_times_of_fields_are_reported_even_if_the_survey_missed_them() {
+fn expiry_times_of_fields_need_partial_whenever_they_are_found() {
     /// Valkey 9's dump of a hash with a field that expires. Older servers cannot create such a hash.
     const HASH: &[u8] = b"\x16\x02\x01f\x01v\x56\xad\x33\xa1\xa2\x01\x00\x00\x01g\xc0\x07\xff\xff\xff\xff\xff\xff\xff\
         \xff\x50\x00\xd2\x2c\xc0\xf0\xbf\x05\x0c\x73";
@@ -337,7 +337,23 @@ fn expiry_times_of_fields_are_reported_even_if_the_survey_missed_them() {
     client_of(&source, &format!("SET cart {value}"));
     let start = [&[0, u8::try_from(value.len()).unwrap()], value.as_bytes()].concat();
     let from = endpoint(&start_rewriting_proxy(&source.addr, start, HASH));
-    let outcome = switch(&Import { from, ..import(&source, &target) }).0.unwrap();
+    let strict = Import { from, replaces: true, ..import(&source, &target) };
+
+    // The survey reads all values for a node. Any server that lacks `RESTORE` counts as a node.
+    let node = Process::start(&["--rename-command", "RESTORE", ""]);
+    let (refusal, told) = switch(&Import { to: endpoint(&node.addr), ..strict.clone() });
+    assert!(matches!(refusal, Err(ImportError::Unheld { keys: 1, .. })), "{refusal:?}");
+    assert!(told.contains("fields that expire") && told.contains("cart"), "{told}");
+    assert_eq!(client_of(&node, "DBSIZE"), ":0");
+
+    // For another target, the survey reads no strings, so only the copy finds the field.
+    let outcome = switch(&strict).0.unwrap();
+    let [missing] = &outcome.missing[..] else { panic!("{outcome:?}") };
+    assert!(missing.key == "cart" && missing.cause.contains("fields that expire"), "{missing:?}");
+    assert!(outcome.reopening.is_none(), "the source must stay open");
+
+    let outcome = switch(&Import { is_partial: true, ..strict }).0.unwrap();
+    assert!(outcome.missing.is_empty() && outcome.reopening.is_some(), "{outcome:?}");
     assert_eq!(client_of(&target, "HGET cart f"), "v");
     let omissions = outcome.omissions.concat();
     assert!(omissions.contains("fields that expire") && omissions.contains("cart"), "{omissions}");
