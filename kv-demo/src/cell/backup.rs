@@ -47,8 +47,7 @@ pub(crate) enum BackupError {
     /// The backup cannot be written to its file.
     #[error("{}: {}; the backup was not written", .0.display(), .1)]
     NotWritten(PathBuf, io::Error),
-    /// Standard output has only a part of the backup. The cause is deliberately no `source`: the program treats a broken
-    /// pipe among the sources of an error as a success.
+    /// Standard output has only a part of the backup.
     #[error("the backup on standard output is incomplete, so discard it: {0}")]
     Incomplete(io::Error),
     /// The file cannot be read.
@@ -238,11 +237,7 @@ fn read_input() -> Result<String, TextError> {
         let advice = "standard input is a terminal: redirect it, or specify a file";
         return Err(io::Error::other(advice).into());
     }
-    let mut bytes = Vec::new();
-    if io::stdin().take(PIPED_LEN_MAX + 1).read_to_end(&mut bytes)? as u64 > PIPED_LEN_MAX {
-        return Err(TextError::TooLarge { max: PIPED_LEN_MAX });
-    }
-    text_file::decode(bytes)
+    text_file::read_standard_input(PIPED_LEN_MAX)
 }
 
 /// Parses a backup written by this program or by Consul.

@@ -2,7 +2,7 @@
 
 use std::net::{TcpListener, UdpSocket};
 
-use crate::common::{Dir, binary, misuse, refusal};
+use crate::common::{Cell, Dir, Node, binary, misuse, refusal};
 
 const GOOD: &str = "[nodes.Node1]\nbind = \"127.0.0.1:0\"\n[nodes.Node2]\nbind = \"127.0.0.1:0\"\n";
 
@@ -281,4 +281,36 @@ fn a_folder_without_runs() {
     let dir = Dir::new("no-runs");
     let text = refusal(binary().args(["report", dir.path().to_str().unwrap()]));
     assert!(text.contains("no runs"), "{text}");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn an_endless_file_is_refused_before_it_fills_the_memory() {
+    let dir = Dir::new("endless");
+    let cell = Cell::start(&dir);
+    for (line, words) in [
+        ("members --ca-file /dev/zero --http https://$1", "larger than the limit"),
+        ("cell restore /dev/zero --http $1", "not UTF-8"),
+        ("cell restore /dev/urandom --http $1", "not UTF-8"),
+        ("cell restore - --http $1 </dev/zero", "not UTF-8"),
+    ] {
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-c", &format!("ulimit -d 2000000; exec \"$0\" {line}")]);
+        let output = shell.arg(binary().get_program()).arg(cell.http.to_string()).output().unwrap();
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && error.contains(words), "{line}: {error}");
+    }
+}
+
+#[test]
+fn a_key_that_fits_in_no_request_is_called_too_long() {
+    let dir = Dir::new("long-key");
+    let (node, cell, key) = (Node::start(&dir, "n", &[]), Cell::start(&dir), "k".repeat(70_000));
+    let both = ["kv get KEY", "kv put KEY v", "kv list KEY", "kv delete --recurse KEY"];
+    let at_node = both.into_iter().chain(["forget KEY", "service remove KEY", "services KEY"]);
+    for (line, http) in at_node.map(|it| (it, node.http)).chain(both.map(|it| (it, cell.http))) {
+        let words = line.replace("KEY", &key);
+        let error = refusal(binary().args(words.split(' ')).args(["--http", &http.to_string()]));
+        assert!(error.ends_with("too long for a request: shorten it"), "{line}: {error}");
+    }
 }

@@ -380,6 +380,9 @@ impl Client {
             let reason = format!("this cannot be asked: {reason}");
             ClientError::Refused { status: StatusCode::BAD_REQUEST.as_u16(), why: reason }
         };
+        if path.len() >= usize::from(u16::MAX) {
+            return Err(refused(&"the key or name is too long for a request: shorten it"));
+        }
         let body = body.as_ref().to_vec();
         let request = hyper::Request::builder().method(method).uri(path);
         let mut request = request.body(body.into()).map_err(|error| refused(&error))?;

@@ -10,6 +10,9 @@ use kv_basics::owner::name_owner;
 use thiserror::Error;
 use zeroize::Zeroizing;
 
+/// Number of bytes that must look like text before the rest of an input is read.
+const START_LEN: u64 = 1 << 20;
+
 /// Reason why a file cannot be read as text. The message names the fix; the caller adds the file's name.
 #[derive(Debug, Error)]
 pub enum TextError {
@@ -34,19 +37,39 @@ pub enum TextError {
 ///
 /// A file larger than `len_max` bytes is refused before its contents are read.
 pub fn read(path: &Path, len_max: u64) -> Result<String, TextError> {
-    let too_large = TextError::TooLarge { max: len_max };
     let file = File::open(path).map_err(|error| name_owner(path, error))?;
     let len = file.metadata()?.len();
     if len > len_max {
-        return Err(too_large);
+        return Err(TextError::TooLarge { max: len_max });
     }
-    let mut bytes = Vec::with_capacity(usize::try_from(len).unwrap_or_default());
+    read_into(Vec::with_capacity(usize::try_from(len).unwrap_or_default()), file, len_max)
+}
+
+/// Reads standard input as [`read`] reads a file.
+pub fn read_standard_input(len_max: u64) -> Result<String, TextError> {
+    read_into(Vec::new(), io::stdin(), len_max)
+}
+
+fn read_into(mut bytes: Vec<u8>, input: impl Read, len_max: u64) -> Result<String, TextError> {
     // The length of pipes and devices is not known beforehand.
-    file.take(len_max + 1).read_to_end(&mut bytes)?;
+    let mut input = input.take(len_max + 1);
+    // A device such as `/dev/zero` would fill the memory up to the limit, although its start shows that it has no text.
+    if input.by_ref().take(START_LEN).read_to_end(&mut bytes)? as u64 == START_LEN {
+        if !is_utf16(&bytes)
+            && let Some(zero) = bytes.iter().position(|&byte| byte == 0)
+        {
+            return Err(TextError::NotUtf8 { line: line_after(&bytes[..zero]) });
+        }
+        input.read_to_end(&mut bytes)?;
+    }
     if bytes.len() as u64 > len_max {
-        return Err(too_large);
+        return Err(TextError::TooLarge { max: len_max });
     }
     decode(bytes)
+}
+
+const fn is_utf16(bytes: &[u8]) -> bool {
+    matches!(bytes, [0xfe, 0xff, ..] | [0xff, 0xfe, ..])
 }
 
 /// Removes blanks and quotes around a value: a shell removes such quotes, but readers of environment files do
@@ -71,7 +94,7 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, TextError> {
     })?;
     // Two kinds of damage pass as UTF-8. UTF-16 without a mark has zeros, and the decoder replaces a broken character
     // of UTF-16.
-    let was_utf16 = matches!(bytes[..], [0xfe | 0xff, ..]);
+    let was_utf16 = is_utf16(&bytes);
     match text.find(|it| it == '\0' || was_utf16 && it == char::REPLACEMENT_CHARACTER) {
         Some(damage) => Err(TextError::NotUtf8 { line: line_after(&text.as_bytes()[..damage]) }),
         None => Ok(normalize_lines(text)),
