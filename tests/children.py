@@ -460,7 +460,8 @@ def stopped_holder(context: Context) -> None:
 
     # `killall -STOP` would stop the helper processes too.
     for process, _ in holders.values():
-        os.kill(int(Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text()), signal.SIGSTOP)
+        for helper in Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split():
+            os.kill(int(helper), signal.SIGSTOP)
     server.request("DELETE", "/v1/kv/SIGTSTP")
     expect_end(*holders[signal.SIGTSTP][1])
     server.kill()

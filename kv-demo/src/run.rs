@@ -4,6 +4,7 @@
 //! nothing is left behind if this program is killed: the kernel sends a signal to the command, and a helper
 //! process deregisters the service at once and kills the command if it does not end.
 
+use std::ffi::OsString;
 use std::io;
 use std::process::{Command, ExitStatus};
 use std::sync::mpsc::{self, Receiver};
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 use kv_admin::client::{NodeClient, RequestError};
 use kv_admin::services::{self, RENEW_EVERY, ServiceDefinition};
-use kv_terminal::child::{self, Job, POLL_INTERVAL, Signal};
+use kv_terminal::child::{self, Job, POLL_INTERVAL, Signal, Witness};
 #[cfg(target_os = "linux")]
 use kv_terminal::child::{BlockedSignals, helper};
 use kv_terminal::terminal::tell;
@@ -33,7 +34,7 @@ const CHECK_INTERVAL: Duration =
 pub(crate) struct Run {
     pub(crate) client: NodeClient,
     pub(crate) service: ServiceDefinition,
-    pub(crate) command: Vec<String>,
+    pub(crate) command: Vec<OsString>,
 }
 
 /// Reason why the command could not run.
@@ -43,10 +44,10 @@ pub(crate) enum RunError {
     #[error(transparent)]
     Node(#[from] RequestError),
     /// The command could not be started.
-    #[error("{command}: {source}")]
+    #[error("{}: {source}", command.display())]
     Command {
         /// Name of the command.
-        command: String,
+        command: OsString,
         /// Error of the operating system.
         source: io::Error,
     },
@@ -98,6 +99,7 @@ impl Run {
     fn run_registered(&self, signals: &Receiver<Signal>) -> Result<ExitStatus, RunError> {
         let failed = |source| RunError::Command { command: self.command[0].clone(), source };
         let mut job = Job::start(&mut self.process()).map_err(failed)?;
+        let mut witness = Witness::start();
         #[cfg(target_os = "linux")]
         let _cleanup = helper::CleanupProcess::start(&self.cleanup(&job))?;
         let has_ended = self.keep_registered()?;
@@ -106,8 +108,9 @@ impl Run {
                 break ended;
             }
             if let Ok(signal) = signals.recv_timeout(CHECK_INTERVAL) {
-                job.forward(signal);
+                job.forward(witness.examine(signal));
             }
+            witness.forget_strays();
         };
         // These signals came while the command ran, and the command has decided what they mean.
         signals.try_iter().for_each(drop);

@@ -8,6 +8,7 @@ mod leftovers;
 mod pipes;
 mod runner;
 
+use std::ffi::OsString;
 use std::io::{self, IsTerminal as _};
 use std::process::ExitStatus;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -56,7 +57,7 @@ pub(crate) struct LockedCommand {
     /// Time after which the lock expires if this process no longer renews it.
     pub(crate) ttl: Duration,
     /// Command with its arguments.
-    pub(crate) command: Vec<String>,
+    pub(crate) command: Vec<OsString>,
 }
 
 /// Progress of the command, which determines the effect of a signal. The mutex is held during each change, so

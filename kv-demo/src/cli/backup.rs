@@ -9,6 +9,7 @@ use clap::Args;
 use kv_admin::client::NodeClient;
 use kv_admin::members::MembersFormat;
 use kv_config::SeedAddr;
+use kv_terminal::exit::ChangeOutput;
 use kv_terminal::terminal::notify_if_slow;
 
 use super::{HTTP_DEFAULT, values};
@@ -44,6 +45,6 @@ impl BackupArgs {
             NodeClient::with_timeout(self.http.clone(), TIMEOUT).backup(self.stale)?;
         drop(progress);
         let is_json = self.format == MembersFormat::Json;
-        Ok(backup::save_download(&mut download, &self.file, is_json, &mut io::stdout().lock())?)
+        Ok(backup::save_download(&mut download, &self.file, is_json, &mut ChangeOutput)?)
     }
 }

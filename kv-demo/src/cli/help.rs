@@ -251,8 +251,8 @@ and 5 s, both up to a quarter longer.
 
 Signals are forwarded to the command. On Linux, a command that Ctrl-Z has suspended keeps the lock.
 
-The exit code is the command's; 1 if the command did not run or lost the lock; 75 if the lock was still taken after \
---wait.";
+The exit code is the command's; 127 if the command does not exist, and 126 if it may not be executed; 1 if it did \
+not run for another reason or lost the lock; 75 if the lock was still taken after --wait.";
 
 /// `kv-demo import`.
 pub(super) const IMPORT: &str = "\
@@ -260,7 +260,7 @@ Import all keys of a running Redis, Valkey or KeyDB, and follow its changes unti
 
   kv-demo import redis://10.0.0.5 --to 127.0.0.1:6379
 
-First the import lists keys that the new server cannot hold, such as lists at a node, and stops there unless \
+First the import lists what the new server cannot hold, such as lists at a node or the expiry of a field, and stops there unless \
 --partial is given. Then all keys are copied, and changes are followed as by a replica, so that clients can continue \
 to write. When you press Enter, the old server stops accepting writes, and the last changes are copied, which takes \
 some milliseconds. Clients whose writes are refused meanwhile (NOREPLICAS) lose nothing if they retry, at the new \
@@ -269,12 +269,11 @@ address as soon as the import says so.
 Until then nothing changes at the old server, and Ctrl-C stops the import at any time. Clients must not write to the \
 new server until the import has finished.
 
-Users and cached scripts are not imported. Libraries of functions are imported only into a cell, where they replace \
-libraries of the same name.
+Users and cached scripts are not imported. In a cell, libraries of functions replace libraries of the same name. A node \
+cannot hold them.
 
 The exit code is 0 if every key was compared after its last write and is \
-present, else 1. Only what was listed before the copy began is excepted: keys that --partial skips, and expiries of \
-single fields of hashes.";
+present, else 1. With --partial, what the new server cannot hold is excepted.";
 
 /// `kv-demo services`.
 pub(super) const SERVICES: &str = "\
@@ -302,7 +301,8 @@ Run a command and register it as a service while it runs.
 
   kv-demo run web --port 8080 -- ./server --listen :8080
 
-Signals are forwarded to the command, and the exit code is the command's; 1 if it did not run. On Linux the command \
+Signals are forwarded to the command, and the exit code is the command's; 127 if it does not exist, 126 if it may \
+not be executed, and 1 if it did not run for another reason. On Linux the command \
 also ends when this process is killed: it gets SIGTERM, and 5 s later SIGKILL. If the node restarts, the service is \
 registered again.";
 

@@ -13,6 +13,7 @@ use clap::builder::TypedValueParser;
 use clap::error::ErrorKind;
 use kv_config::{RESP_PASSWORD, SeedAddr};
 use kv_import::{DatabaseChoice, Endpoint, Import, Intent, MissingKey, Outcome};
+use kv_terminal::exit::ChangeOutput;
 use kv_terminal::signals;
 use kv_terminal::terminal::escape;
 
@@ -51,7 +52,7 @@ pub(crate) struct ImportArgs {
     /// Keep the keys of --to, except those with the same names: for masters of a cluster, one after the other
     #[arg(long, conflicts_with = "replace")]
     add: bool,
-    /// Skip keys and functions that --to cannot hold. They are listed before the copy begins
+    /// Leave behind what --to cannot hold: keys, parts of values such as the expiry of a field, and functions. They are listed before the copy begins
     #[arg(long)]
     partial: bool,
     /// No client writes to the source any more: needed if the import cannot stop writes there
@@ -168,7 +169,7 @@ impl ImportArgs {
             move |_| ends.store(true, Ordering::Relaxed)
         })?;
         if !self.switch {
-            println!("Press Enter to switch over, Ctrl-C to end.");
+            writeln!(ChangeOutput, "Press Enter to switch over, Ctrl-C to end.")?;
             let switches = Arc::clone(&switches);
             thread::spawn(move || {
                 // Without a terminal, the import follows the source until it is stopped.
@@ -203,7 +204,7 @@ impl ImportArgs {
     fn tell(&self, outcome: &Outcome) -> Result<(), Box<dyn Error>> {
         let Outcome { keys: (theirs, ours), silence, reopening, missing, omissions } = outcome;
         let (from, to) = (&self.from.addr, &self.to);
-        let mut out = io::stdout().lock();
+        let mut out = ChangeOutput;
         writeln!(out, "{to} has {ours} keys, {from} has {theirs}")?;
         for MissingKey { db, key, cause, .. } in missing.iter().take(NAMED_MAX) {
             let key = escape(&String::from_utf8_lossy(key)).to_string();
@@ -238,7 +239,7 @@ impl ImportArgs {
                 "they are at the old server alone".to_owned()
             } else {
                 format!(
-                    "{from} goes on. Give {to} a greater --maxmemory if it is full, or add --partial to leave them behind"
+                    "{from} goes on. Give {to} a greater --maxmemory if it is full, or add --partial to leave behind what it cannot hold"
                 )
             };
             return Err(format!("{to} cannot keep {count} keys: {end}").into());

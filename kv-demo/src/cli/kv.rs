@@ -15,7 +15,7 @@ use kv_config::SeedAddr;
 use kv_config::names::readable;
 use kv_status::port_diagnosis;
 use kv_store::VALUE_LEN_MAX;
-use kv_terminal::exit::NegativeAnswer;
+use kv_terminal::exit::{ChangeOutput, NegativeAnswer};
 use kv_terminal::terminal::{escape, tell};
 
 use super::client::{has_default_addr, is_json};
@@ -55,11 +55,11 @@ enum KvCommand {
     Delete {
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         key: String,
-        /// Delete all keys that begin with KEY; at a node also hashes, sets and sorted sets
+        /// Delete all keys that begin with KEY, which are those that `kv-demo kv list KEY` prints
         #[arg(long)]
         recurse: bool,
     },
-    /// Print the keys in their order, one per line
+    /// Print the keys in their order, one per line; at a node also those of hashes, sets and sorted sets
     List {
         /// Only keys that begin with this
         prefix: Option<String>,
@@ -102,8 +102,9 @@ impl KvArgs {
                 let input = (value == "-").then(read_input).transpose()?;
                 store.put(key, input.as_deref().unwrap_or(value.as_encoded_bytes()))?;
                 if is_json() {
-                    json::print_change(kind, "stored", key, out)?;
+                    json::print_change(kind, "stored", key, &mut ChangeOutput)?;
                 }
+                return Ok(ChangeOutput.flush()?);
             }
             KvCommand::Delete { key, recurse } => {
                 if *recurse {
@@ -123,8 +124,9 @@ impl KvArgs {
                     ));
                 }
                 if is_json() {
-                    json::print_change(kind, change, key, out)?;
+                    json::print_change(kind, change, key, &mut ChangeOutput)?;
                 }
+                return Ok(ChangeOutput.flush()?);
             }
             KvCommand::List { prefix } => {
                 self.list(&store, prefix.as_deref().unwrap_or_default(), out)?;

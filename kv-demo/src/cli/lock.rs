@@ -1,5 +1,6 @@
 //! `kv-demo lock`.
 
+use std::ffi::OsString;
 use std::io::{self, IsTerminal as _};
 use std::process::ExitStatus;
 use std::time::Duration;
@@ -52,7 +53,7 @@ pub(crate) struct LockArgs {
     key: String,
     /// Command to run, after `--`
     #[arg(value_name = "COMMAND", last = true, required = true)]
-    command: Vec<String>,
+    command: Vec<OsString>,
 }
 
 impl LockArgs {

@@ -1,6 +1,5 @@
 //! Arguments of the commands that operate a running node.
 
-use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -8,6 +7,7 @@ use clap::{Args, Subcommand};
 use kv_admin::operate::{self, KeyClient, OperateError};
 use kv_config::SeedAddr;
 use kv_config::keys::KeyChange;
+use kv_terminal::exit::ChangeOutput;
 
 use super::client::format;
 use super::{HTTP_DEFAULT, values};
@@ -27,13 +27,7 @@ pub(crate) struct JoinArgs {
 
 impl JoinArgs {
     pub(crate) fn run(&self) -> Result<(), OperateError> {
-        operate::join(
-            &self.http,
-            &self.seeds,
-            millis(self.timeout),
-            format(),
-            &mut io::stdout().lock(),
-        )
+        operate::join(&self.http, &self.seeds, millis(self.timeout), format(), &mut ChangeOutput)
     }
 }
 
@@ -49,7 +43,7 @@ pub(crate) struct ForgetArgs {
 
 impl ForgetArgs {
     pub(crate) fn run(&self) -> Result<(), OperateError> {
-        operate::forget(&self.http, &self.name, format(), &mut io::stdout().lock())
+        operate::forget(&self.http, &self.name, format(), &mut ChangeOutput)
     }
 }
 
@@ -69,7 +63,7 @@ pub(crate) struct LeaveArgs {
 impl LeaveArgs {
     /// Makes the node leave, and returns whether it has given up keys or messages.
     pub(crate) fn run(&self) -> Result<bool, OperateError> {
-        let out = &mut io::stdout().lock();
+        let out = &mut ChangeOutput;
         operate::leave(&self.http, millis(self.timeout), self.decommission, format(), out)
     }
 }
@@ -123,7 +117,7 @@ impl KeysArgs {
     }
 
     pub(crate) fn run(&self) -> Result<(), OperateError> {
-        let (addr, out) = (&self.http, &mut io::stdout().lock());
+        let (addr, out) = (&self.http, &mut ChangeOutput);
         let client = || KeyClient::new(addr, self.encrypt_key_file.as_deref(), format());
         match &self.command {
             KeysCommand::List => operate::list_keys(addr, format(), out),

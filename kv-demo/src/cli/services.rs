@@ -1,5 +1,6 @@
 //! Arguments of the commands about services.
 
+use std::ffi::OsString;
 use std::io;
 use std::path::PathBuf;
 use std::process::ExitStatus;
@@ -13,6 +14,7 @@ use kv_admin::services::{self, HealthCheck, ServiceDefinition};
 use kv_config::SeedAddr;
 use kv_config::tag::Tag;
 use kv_node::services::ServicesConfig;
+use kv_terminal::exit::ChangeOutput;
 use kv_terminal::terminal::tell;
 
 use super::HTTP_DEFAULT;
@@ -159,7 +161,7 @@ impl ServiceArgs {
                 ("deregistered", id)
             }
         };
-        Ok(services::print_change(change, id, format(), &mut io::stdout().lock())?)
+        Ok(services::print_change(change, id, format(), &mut ChangeOutput)?)
     }
 }
 
@@ -193,7 +195,7 @@ pub(crate) struct RunArgs {
     part: Option<Part>,
     /// Command to run, after `--`
     #[arg(value_name = "COMMAND", last = true, required = true)]
-    command: Vec<String>,
+    command: Vec<OsString>,
 }
 
 impl RunArgs {

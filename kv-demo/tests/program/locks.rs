@@ -57,8 +57,9 @@ fn a_command_ends_when_its_keeper_is_killed() {
     let (cell, pid_file) = (Cell::start(&dir), dir.path().join("told"));
     let mut holder = begin(&cell, &pid_file);
     let keeper = format!("/proc/{0}/task/{0}/children", holder.id());
-    let keeper = std::fs::read_to_string(keeper).unwrap();
-    assert!(Command::new("kill").args(["-9", keeper.trim()]).status().unwrap().success());
+    let children = std::fs::read_to_string(keeper).unwrap();
+    let keeper = children.split(' ').next().unwrap();
+    assert!(Command::new("kill").args(["-9", keeper]).status().unwrap().success());
     assert_eq!(holder.wait().unwrap().signal(), Some(9));
     assert_eq!(run(&cell, &none_runs(&pid_file)), Some(0));
 }

@@ -7,7 +7,7 @@ use std::{env, io};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 use kv_config::paths;
 use kv_lab::commands::{LabCommand, exit_code};
-use kv_terminal::exit::is_broken_pipe;
+use kv_terminal::exit::is_output_closed;
 use kv_terminal::terminal::{escape, tell};
 
 /// Experiments that measure gossip, with real processes or in virtual time.
@@ -36,7 +36,7 @@ fn main() -> ExitCode {
         log.with_max_level(tracing::Level::WARN).init();
     }
     match command.run() {
-        Err(error) if !is_broken_pipe(error.as_ref()) => {
+        Err(error) if !is_output_closed(error.as_ref()) => {
             tell(format!("kv-lab: {error}"));
             exit_code(error.as_ref()).unwrap_or(ExitCode::FAILURE)
         }

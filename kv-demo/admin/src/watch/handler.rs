@@ -1,6 +1,7 @@
 //! Commands that run for each membership change. Environment and input are the same as for Serf's event
 //! handlers, so that a command can serve both.
 
+use std::ffi::{OsStr, OsString};
 use std::io::{self, Write as _};
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -20,7 +21,7 @@ pub const TIME_LIMIT: Duration = Duration::from_secs(60);
 /// before its join.
 #[derive(Debug)]
 pub struct Handler {
-    command: String,
+    command: OsString,
     limit: Duration,
     running: Arc<Mutex<Running>>,
 }
@@ -49,7 +50,7 @@ impl Handler {
     /// # Errors
     ///
     /// If signal handlers cannot be installed.
-    pub fn new(command: String, limit: Duration) -> io::Result<Self> {
+    pub fn new(command: OsString, limit: Duration) -> io::Result<Self> {
         let running = Arc::<Mutex<Running>>::default();
         let heard = Arc::clone(&running);
         child::on_signal(move |signal| lock(&heard).on_signal(signal))?;
@@ -140,7 +141,7 @@ fn write_input(job: &mut Job, input: String) -> io::Result<()> {
     std::thread::Builder::new().name("input".to_owned()).spawn(write).map(drop)
 }
 
-fn shell(line: &str) -> Command {
+fn shell(line: &OsStr) -> Command {
     let (program, flag) = if cfg!(unix) { ("/bin/sh", "-c") } else { ("cmd", "/C") };
     let mut command = Command::new(program);
     command.arg(flag).arg(line);

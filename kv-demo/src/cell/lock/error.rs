@@ -1,3 +1,4 @@
+use std::ffi::OsString;
 use std::io;
 
 use rumormill_lock::ClientError;
@@ -15,10 +16,10 @@ pub(crate) enum LockError {
     )]
     Busy(String),
     /// The command could not be started.
-    #[error("{command}: {source}")]
+    #[error("{}: {source}", command.display())]
     Command {
         /// Name of the command.
-        command: String,
+        command: OsString,
         /// Error of the operating system.
         source: io::Error,
     },

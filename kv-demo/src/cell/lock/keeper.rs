@@ -14,6 +14,7 @@
 use core::cell::Cell;
 use core::fmt;
 use core::str::FromStr;
+use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, BufReader};
 use std::os::fd::RawFd;
@@ -85,7 +86,11 @@ impl FromStr for Part {
 
 impl Part {
     /// Runs the helper process for a command.
-    pub(crate) fn run(&self, client: &Client, command: &[String]) -> Result<ExitStatus, LockError> {
+    pub(crate) fn run(
+        &self,
+        client: &Client,
+        command: &[OsString],
+    ) -> Result<ExitStatus, LockError> {
         let ended = match self {
             Self::Closer(parent, session) => {
                 helper::wait_for_parent(*parent).map(|()| end_session(session, client))

@@ -43,7 +43,7 @@ mod kept {
     use std::sync::mpsc::{self, Receiver, Sender, TryRecvError};
     use std::time::Duration;
 
-    use kv_terminal::child::{BlockedSignals, Job, Signal, helper};
+    use kv_terminal::child::{BlockedSignals, Job, Signal, Witness, helper};
     use nix::unistd::dup;
     use rumormill_lock::blocking::Session;
 
@@ -56,6 +56,7 @@ mod kept {
     #[derive(Debug)]
     pub(crate) struct KeeperRunner {
         keeper: Job,
+        witness: Witness,
         updates: PipeWriter,
         /// Disconnects without a message if the keeper dies.
         verdict: Receiver<Verdict>,
@@ -102,11 +103,11 @@ mod kept {
                 safe_until: safe_until(session).unwrap_or_default(),
             };
             pipes::send(&mut updates, &held);
-            Ok(Self { keeper, updates, verdict })
+            Ok(Self { keeper, witness: Witness::start(), updates, verdict })
         }
 
         pub(in super::super) fn forward(&mut self, signal: Signal) {
-            pipes::send(&mut self.updates, &Update::Signal(signal));
+            pipes::send(&mut self.updates, &Update::Signal(self.witness.examine(signal)));
         }
 
         /// Tells the keeper the state of the lock. Returns how the command has ended, if it has.
@@ -115,6 +116,7 @@ mod kept {
             session: &Session,
             is_deleted: bool,
         ) -> io::Result<Option<Ending>> {
+            self.witness.forget_strays();
             let verdict = match self.verdict.try_recv() {
                 Ok(verdict) => verdict,
                 Err(TryRecvError::Disconnected) => return self.outlive_keeper(),
@@ -141,6 +143,8 @@ mod kept {
         fn outlive_keeper(&mut self) -> io::Result<Option<Ending>> {
             let status = self.keeper.try_wait()?;
             if status.is_some() {
+                // The witness is a descendant too, and would hold out against SIGTERM.
+                self.witness.dismiss();
                 self.keeper.end();
             }
             Ok(status.map(Ending::Finished))

@@ -4,7 +4,7 @@
 use std::fs;
 
 use nix::errno::Errno;
-use nix::sys::wait::{Id, WaitPidFlag, waitid};
+use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
 use nix::unistd::{Pid, getpgid, getsid};
 
 /// A process with its parent and its process group.
@@ -60,10 +60,30 @@ pub(super) fn of_group(group: Pid) -> Vec<Pid> {
     find_trees(|process| process.group == group)
 }
 
-/// Returns the children of this process.
-pub(super) fn children() -> Vec<Pid> {
-    let own = Pid::this();
-    read_all().iter().filter(|process| process.parent == own).map(|child| child.id).collect()
+/// Reaps the children of this process that have ended, except for `spared`. If that child has ended, it may hide others
+/// until the caller has reaped it.
+pub(super) fn reap_children(spared: Option<Pid>) {
+    let reap = |child| waitpid(child, Some(WaitPidFlag::WNOHANG));
+    loop {
+        match peek_at_children().map(|status| status.pid()) {
+            Ok(Some(child)) if Some(child) != spared => _ = reap(child),
+            // `nix` cannot describe a death by a real-time signal, so only a search finds that child.
+            Err(Errno::EINVAL) => {
+                let own = Pid::this();
+                let is_due = |it: &Process| it.parent == own && Some(it.id) != spared;
+                for child in read_all().into_iter().filter(is_due) {
+                    let _ = reap(child.id);
+                }
+                return;
+            }
+            _ => return,
+        }
+    }
+}
+
+/// Returns the status of a child that has ended, without reaping it.
+fn peek_at_children() -> nix::Result<WaitStatus> {
+    waitid(Id::All, WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT)
 }
 
 /// Returns whether a member of a process group is stopped.
@@ -73,8 +93,7 @@ pub(super) fn has_stopped_member(group: Pid) -> bool {
 
 /// Returns whether this process has a child, running or not yet reaped. Unlike a search of `/proc`, this takes one call.
 pub(super) fn has_children() -> bool {
-    let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
-    waitid(Id::All, flags) != Err(Errno::ECHILD)
+    peek_at_children() != Err(Errno::ECHILD)
 }
 
 /// Returns whether no shell could resume a process group, because no member has a parent in another group of the same

@@ -79,7 +79,7 @@ pub fn wait_for_parent(parent: Pid) -> io::Result<()> {
 /// Replaces this process with a command, which receives `signal` when the parent process ends. Returns only
 /// on failure, with the message `killed` if the parent has already ended. The command inherits the signal mask.
 #[must_use]
-pub fn exec_command(parent: Pid, signal: Signal, command: &[String], killed: &str) -> io::Error {
+pub fn exec_command(parent: Pid, signal: Signal, command: &[OsString], killed: &str) -> io::Error {
     if let Err(error) = set_pdeathsig(signal) {
         return error.into();
     }

@@ -278,32 +278,29 @@ mod unix {
     }
 
     impl Job {
-        /// Sends a signal to the command, unless the terminal has done so already.
+        /// Sends a signal to the command, unless the command has received it as a member of the caller's group.
         pub fn forward(&self, signal: Signal) {
             let Some(forwarded) = signal.to_forward() else { return };
             // A signal that the command sends to its parent or to its group must not come back to the command.
             if self.status.is_some() || signal.sender == Some(self.id()) {
                 return;
             }
+            // The command may be in another group by its own choice, as `timeout` is.
+            let other_group =
+                getpgid(Some(self.pid())).ok().filter(|&group| group != self.control.callers_group);
             // Errors are ignored, since the command may have ended already.
-            if !signal.is_from_terminal() {
-                let _ = kill(self.pid(), forwarded);
-            } else if let Ok(group) = getpgid(Some(self.pid()))
-                && group != self.control.callers_group
-            {
-                // The command is in another group, perhaps by its own choice, as `timeout` is.
-                let _ = killpg(group, forwarded);
-            }
+            let _ = match other_group {
+                Some(group) if signal.is_from_terminal() => killpg(group, forwarded),
+                None if signal.is_from_terminal() || signal.has_reached_group => Ok(()),
+                _ => kill(self.pid(), forwarded),
+            };
         }
 
         /// Reaps the adopted orphans that have ended.
         pub fn reap_orphans(&self) {
             #[cfg(target_os = "linux")]
-            if self.scope == Scope::Descendants && descendants::has_children() {
-                let is_orphan = |&child: &Pid| child != self.pid() || self.status.is_some();
-                for orphan in descendants::children().into_iter().filter(is_orphan) {
-                    let _ = waitpid(orphan, Some(WaitPidFlag::WNOHANG));
-                }
+            if self.scope == Scope::Descendants {
+                descendants::reap_children(self.status.is_none().then(|| self.pid()));
             }
         }
 

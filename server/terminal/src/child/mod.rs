@@ -10,6 +10,7 @@
 //! |---|---|
 //! | `job.rs` | starts a command, waits for it, and ends it |
 //! | `signals.rs` | receives the signals that are meant for a command, and exits as a command did |
+//! | `witness.rs` | tells a signal to the whole process group from a signal to the wrapper alone (Linux) |
 //! | `group.rs` | the process group of a command that has its own |
 //! | `terminal.rs` | lends the terminal to such a group for a prompt |
 //! | `capture.rs` | runs a command for its output |
@@ -28,6 +29,7 @@ mod running;
 mod signals;
 #[cfg(unix)]
 mod terminal;
+mod witness;
 
 pub use capture::capture_output;
 #[cfg(target_os = "linux")]
@@ -38,3 +40,4 @@ pub use running::kill_captured_commands;
 #[cfg(target_os = "linux")]
 pub use signals::BlockedSignals;
 pub use signals::{Signal, exit_as, intercept_signals, on_signal};
+pub use witness::Witness;

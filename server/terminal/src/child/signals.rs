@@ -36,10 +36,12 @@ static IS_RECEIVING: AtomicBool = AtomicBool::new(false);
 /// A signal that this process has received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Signal {
-    number: i32,
+    pub(super) number: i32,
     /// Id of the process that has sent the signal, if that is known.
     pub(super) sender: Option<u32>,
     is_from_terminal: bool,
+    /// Whether a [`Witness`](super::Witness) has received the signal too.
+    pub(super) has_reached_group: bool,
     is_fatal: bool,
 }
 
@@ -116,7 +118,13 @@ impl Signal {
     fn new(signal: nix::sys::signal::Signal, is_from_terminal: bool, is_disabled: bool) -> Self {
         use nix::sys::signal::Signal::{SIGCHLD, SIGWINCH};
         let is_fatal = !is_disabled && !matches!(signal, SIGCHLD | SIGWINCH);
-        Self { number: signal as i32, sender: None, is_from_terminal, is_fatal }
+        Self {
+            number: signal as i32,
+            sender: None,
+            is_from_terminal,
+            has_reached_group: false,
+            is_fatal,
+        }
     }
 
     /// Returns the signal to send to a command. `None` for `SIGCHLD`, which concerns only this process.
@@ -209,8 +217,13 @@ fn install_handlers() -> io::Result<()> {
 /// Receives the console's events, which reach all processes of the console.
 #[cfg(not(unix))]
 fn install_handlers() -> io::Result<()> {
-    let interrupt =
-        Signal { number: INTERRUPT, sender: None, is_from_terminal: true, is_fatal: true };
+    let interrupt = Signal {
+        number: INTERRUPT,
+        sender: None,
+        is_from_terminal: true,
+        has_reached_group: true,
+        is_fatal: true,
+    };
     crate::signals::on_stop(move |_| dispatch(interrupt))
 }
 
