@@ -1,7 +1,7 @@
 //! `kv-demo import` from a running Redis.
 
 #[path = "../../../server/redis/tests/it/process.rs"]
-mod process;
+pub(crate) mod process;
 
 use std::net::SocketAddr;
 

@@ -5,6 +5,8 @@
 mod access;
 mod backups;
 mod bad_input;
+#[cfg(unix)]
+mod broken_connections;
 mod cells;
 mod chat;
 mod client_commands;
@@ -27,6 +29,9 @@ mod http_ports;
 mod http_standards;
 mod https;
 mod imports;
+#[cfg(target_os = "linux")]
+mod jobs;
+mod key_listing;
 mod leaders;
 mod lifecycle;
 #[cfg(unix)]

@@ -209,7 +209,10 @@ fn names_with_blanks_need_another_separator_or_quotes() {
     for text in texts {
         assert_eq!(names(text), ["New York", "Los Angeles", "Rome"], "{text}");
     }
-    assert_eq!(names("New\u{a0}York,\u{feff}Rome\nNew York,Rome\u{200b}\n"), ["New York", "Rome"]);
+    assert_eq!(
+        names("source,target\nNew\u{a0}York,\u{feff}Rome\nNew York,Rome\u{200b}\n"),
+        ["New York", "Rome"]
+    );
     assert!(refusal("a,b\n\"b,c\nc,a\n").starts_with("links.txt:2: a quote is not closed"));
     assert_eq!(names("\"the \"\"hub\"\"\",Room #5\n"), ["the \"hub\"", "Room #5"]);
 }
