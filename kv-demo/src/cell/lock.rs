@@ -40,6 +40,9 @@ pub(crate) const KEY: &str = "LOCK_KEY";
 /// Interval at which the cell is asked whether the lock is still held. The session does not report that its
 /// key was deleted.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// Time between SIGTERM and SIGKILL after the lock's key was deleted. The lock-delay has begun up to [`CHECK_INTERVAL`]
+/// earlier, and the command must be gone before that delay ends.
+const KILL_AFTER_DELETION: Duration = Duration::from_millis(2_500);
 /// Exit code of an interrupted process.
 pub(crate) const EXIT_INTERRUPTED: i32 = 130;
 

@@ -245,7 +245,7 @@ environment. LOCK_TOKEN is a fencing token, which grows with each holder: if the
 refuses smaller tokens, a delayed write of an earlier holder can do no harm.
 
 If no server answers for the time --ttl, or if someone deletes the key, the lock is lost: the command and its child \
-processes get SIGTERM, and 5 s later SIGKILL. On Linux the same happens when this process is killed, and the next \
+processes get SIGTERM, and SIGKILL after 5 s, or after 2.5 s if the key was deleted. On Linux the same happens when this process is killed, and the next \
 client in the queue gets the lock at once. If the whole machine crashes or is disconnected, the others wait for --ttl \
 and 5 s, both up to a quarter longer.
 

@@ -34,7 +34,7 @@ use rumormill_lock::blocking::Client;
 
 use super::leftovers::{Leftovers, announce_end};
 use super::pipes::{self, HeldLock, Update, Verdict, read_boot_clock};
-use super::{CHECK_INTERVAL, LockError};
+use super::{CHECK_INTERVAL, KILL_AFTER, KILL_AFTER_DELETION, LockError};
 
 /// Reason why a command does not start, or is ended.
 const KILLED: &str = "the process that held the lock was killed";
@@ -295,7 +295,9 @@ fn supervise(
             }
         } else if let Some(loss) = loss {
             announce_end("the lock is lost");
-            return Ok(Some(if job.end() { loss } else { Verdict::Survived }));
+            let grace =
+                if matches!(loss, Verdict::Deleted) { KILL_AFTER_DELETION } else { KILL_AFTER };
+            return Ok(Some(if job.end_within(grace) { loss } else { Verdict::Survived }));
         }
     }
 }

@@ -163,7 +163,7 @@ mod direct {
     use rumormill_lock::blocking::Session;
 
     use super::super::leftovers::{Leftovers, announce_end};
-    use super::super::{KEY, LockedCommand, TOKEN};
+    use super::super::{KEY, KILL_AFTER, KILL_AFTER_DELETION, LockedCommand, TOKEN};
     use super::{Ending, Wakeup};
 
     /// A command that is a child of this process, and survives if this process is killed.
@@ -207,7 +207,7 @@ mod direct {
                 return Ok(None);
             }
             announce_end("the lock is lost");
-            if !job.end() {
+            if !job.end_within(if is_deleted { KILL_AFTER_DELETION } else { KILL_AFTER }) {
                 return Ok(Some(Ending::Survived));
             }
             Ok(Some(if is_deleted { Ending::Deleted } else { Ending::Expired }))

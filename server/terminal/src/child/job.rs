@@ -140,6 +140,11 @@ impl Job {
     /// Ends all processes of the job, first with SIGTERM, and after [`KILL_AFTER`] with SIGKILL. Returns false if a
     /// process remains, as one of another user does.
     pub fn end(&mut self) -> bool {
+        self.end_within(KILL_AFTER)
+    }
+
+    /// Like [`end`](Self::end), but sends SIGKILL after `grace`.
+    pub fn end_within(&mut self, grace: Duration) -> bool {
         self.terminate();
         let clock = Clock::start();
         loop {
@@ -151,7 +156,7 @@ impl Job {
                 return is_gone;
             }
             // Repeated, because the remaining processes may start new ones meanwhile.
-            if waited >= KILL_AFTER {
+            if waited >= grace {
                 self.send_kill();
             }
             std::thread::sleep(POLL_INTERVAL);
