@@ -322,7 +322,7 @@ fn elements_are_no_keys_of_their_own() {
     let store = world.nodes[0].replica.store_mut();
     assert_eq!((store.len(), store.scan(0, 9).0), (1, vec![Bytes::from_static(b"text")]));
     assert_eq!(store.latest().count(), 1);
-    let keys = std::collections::BTreeSet::from([FIELD.key, MEMBER.key, b"text"]);
+    let keys = BTreeSet::from([FIELD.key, MEMBER.key, b"text"]);
     assert_eq!(Listing::default().page(store, b"", b"", 9), Vec::from_iter(keys));
     let refused = store.set(Now::default(), &FIELD.item_key(), b"", SetOptions::default());
     assert_eq!(refused, Err(WriteError::KeyReserved));
