@@ -196,7 +196,7 @@ def move(kv, name, target, keys):
         left_out = [b"list", b"stream"] * (target == "node") + [b"vectorset"] * (name == "redis-8.8")
         command = [kv, "import", f"redis://127.0.0.1:{port}", "--to", f"127.0.0.1:{to}", "--switch"]
         began = time.monotonic()
-        done = subprocess.run(command + ["--partial"] * bool(left_out), stdin=subprocess.DEVNULL,
+        done = subprocess.run(command + ["--partial"] * bool(left_out or has_field_expiry), stdin=subprocess.DEVNULL,
                               capture_output=True, text=True, timeout=3600)
         took = time.monotonic() - began
         lines = done.stdout.splitlines()
