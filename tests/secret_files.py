@@ -130,7 +130,9 @@ def one_writer(context: Context) -> None:
         run("sh", "-ec", f'cd "$0"; kv() {{ {shlex.quote(str(context.program))} "$@"; }}; {line}', out)
 
     shell("kv keygen > node.keys; kv keygen > new.key; cp node.keys cell.keys")
-    shell("kv token create a --metrics --token-file a.token > access.toml; kv token create b --metrics > b.toml 2> b.token")
+    shell(
+        "kv token create a --metrics --token-file a.token > access.toml; kv token create b --metrics > b.toml 2> b.token"
+    )
     members: list[Node] = []
     for kind in Node, Server:
         name = kind.subcommand
@@ -141,7 +143,9 @@ def one_writer(context: Context) -> None:
         member.wait_ready()
         expect(member.put(path, "v").ok, f"{member.name} refuses a write")
         backup, name = f"kv {command} --http {member.http_address}", member.name
-        shell(f"{backup} {name}.1; {backup} - > {name}.2; {backup} /dev/stdout > {name}.3; {backup} /dev/fd/3 3> {name}.4")
+        shell(
+            f"{backup} {name}.1; {backup} - > {name}.2; {backup} /dev/stdout > {name}.3; {backup} /dev/fd/3 3> {name}.4"
+        )
         shell(f"kv keys install new.key --http {member.http_address}")
     shell(f"kv service add web --http {members[0].http_address}")
     for member in members:
@@ -167,7 +171,9 @@ def rewritten_key_file(context: Context) -> None:
         path = write(context.folder / f"{name}.keys", SECRET.encode())
         os.chown(path, *owner)
         path.chmod(0o660)
-        node = Node(program, context.folder, name, "--encrypt-key-file", path, data_dir=context.folder / name, user=user)
+        node = Node(
+            program, context.folder, name, "--encrypt-key-file", path, data_dir=context.folder / name, user=user
+        )
         node.start()
         node.wait_listening()
         expect((output := node.cli("keys", "install", "-", stdin=new)).ok, "the key is not installed:", output)
@@ -220,7 +226,9 @@ def key_stays_private(context: Context) -> None:
     dump = ["sh", "-c", f"env > {seen}.new; mv {seen}.new {seen}"]
     services = context.folder / "services"
     services.mkdir()
-    (services / "web.json").write_text(json.dumps({"service": {"name": "web", "check": {"args": dump, "interval": "1s"}}}))
+    (services / "web.json").write_text(
+        json.dumps({"service": {"name": "web", "check": {"args": dump, "interval": "1s"}}})
+    )
     server = context.cell(["s"])["s"]
     server.env = env
     server.start()

@@ -318,11 +318,11 @@ fn whole_number(value: &Value) -> Option<u64> {
     }
 }
 
-/// Raises the cell's fencing tokens, and only warns if the cell refuses: a cell with a server of an older release can
+/// Raises the cell's fencing tokens, or warns and returns false if the cell refuses. A cell with a server of an older release can
 /// still be restored, and so can a part of the keys with a token for that part.
-fn raise_tokens(client: &Client, index: u64) -> Result<(), BackupError> {
+fn raise_tokens(client: &Client, index: u64) -> Result<bool, BackupError> {
     let why = match redis_data::raise_tokens(client, index) {
-        Ok(()) => return Ok(()),
+        Ok(()) => return Ok(true),
         // An older server takes the request for a part of a backup, and complains about its body.
         Err(ClientError::Refused { status: 400, .. }) => {
             "the server runs an older release".to_owned()
@@ -332,7 +332,7 @@ fn raise_tokens(client: &Client, index: u64) -> Result<(), BackupError> {
     };
     let why = escape(&why).into_owned();
     tell(format_args!("kv-demo: {}", BackupError::LowTokens { index, why }));
-    Ok(())
+    Ok(false)
 }
 
 /// Restores all keys of a backup, or none, and likewise the data of Redis' clients. Backups contain neither
@@ -378,9 +378,11 @@ pub(crate) fn restore(
     turn.finish();
     progress.finish();
     // The tokens come last, because they never become small again, and a refused restore must change nothing.
-    raise_tokens(client, index)?;
+    let tokens_raised = raise_tokens(client, index)?;
     if is_json {
-        let summary = json!({ "keys": keys, "redis_keys": redis_keys, "held": held, "ended": ended, "free": free });
+        let summary = json!({
+            "keys": keys, "redis_keys": redis_keys, "held": held, "ended": ended, "free": free, "tokens_raised": tokens_raised,
+        });
         return Ok(writeln!(out, "{}", escape_json(&summary.to_string()))?);
     }
     writeln!(out, "{} {} restored", describe_keys(keys, redis_keys), is_or_are(keys, redis_keys))?;

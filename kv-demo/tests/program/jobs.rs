@@ -72,6 +72,30 @@ fn each_signal_reaches_the_command_once_whether_it_goes_to_the_group_or_to_the_w
 }
 
 #[test]
+fn a_signal_to_the_wrapper_and_to_its_other_children_reaches_the_command() {
+    with_each_wrapper("job-bystanders", |dir, wrapper| {
+        let mut wrapper = wrapper();
+        wrapper.args(["sleep", "30"]).current_dir(dir.path()).stdin(Stdio::null());
+        let mut process = wrapper.spawn().unwrap();
+        let id = process.id();
+        let idle = wait_for("the idle processes run", || {
+            let children = fs::read_to_string(format!("/proc/{id}/task/{id}/children")).ok()?;
+            let is_idle = |child: &&str| {
+                fs::read_to_string(format!("/proc/{child}/comm")).is_ok_and(|name| name == "cat\n")
+            };
+            let idle =
+                children.split_whitespace().filter(is_idle).map(|child| child.parse().unwrap());
+            Some(idle.collect::<Vec<i32>>()).filter(|idle| idle.len() == 2)
+        });
+        for target in idle.into_iter().chain([id.cast_signed()]) {
+            // The wrapper may have replaced its idle processes by now.
+            let _ = kill(Pid::from_raw(target), Signal::SIGTERM);
+        }
+        assert!(!process.wait().unwrap().success());
+    });
+}
+
+#[test]
 fn orphans_are_reaped_without_a_search_of_all_processes() {
     // Each orphan ends after its parent, and the job waits until the keeper has reaped it. The last one dies by a real-time signal.
     const JOB: &str = r#"

@@ -148,8 +148,8 @@ impl TypedValueParser for ExpandingParser {
     }
 }
 
-#[cfg(test)]
 #[cfg(unix)]
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -34,7 +34,7 @@ use rumormill_lock::blocking::Client;
 
 use super::leftovers::{Leftovers, announce_end};
 use super::pipes::{self, HeldLock, Update, Verdict, read_boot_clock};
-use super::{CHECK_INTERVAL, KILL_AFTER, KILL_AFTER_DELETION, LockError};
+use super::{CHECK_INTERVAL, KILL_AFTER_DELETION, LockError};
 
 /// Reason why a command does not start, or is ended.
 const KILLED: &str = "the process that held the lock was killed";
@@ -119,16 +119,21 @@ fn end_session(session: &str, client: &Client) {
 struct Lease {
     safe_until: Duration,
     last_heartbeat: Duration,
-    is_deleted: bool,
+    /// Time at which the keeper has learnt that the key was deleted.
+    deleted_at: Option<Duration>,
 }
 
 impl Lease {
     /// Returns the reason why the command must not run, if there is one.
     fn loss(&self) -> Option<Verdict> {
-        if self.is_deleted {
+        if self.deleted_at.is_some() {
             return Some(Verdict::Deleted);
         }
         (read_boot_clock() >= self.safe_until).then_some(Verdict::Expired)
+    }
+
+    fn on_deleted(&mut self) {
+        self.deleted_at.get_or_insert_with(read_boot_clock);
     }
 
     fn extend(&mut self, safe_until: Duration) {
@@ -176,7 +181,7 @@ fn run_keeper(
     let mut output = pipes::take_inherited(output, true)?;
     let held: HeldLock = pipes::receive(&mut input).ok_or_else(|| io::Error::other(KILLED))?;
     let last_heartbeat = read_boot_clock();
-    let lease = Lease { safe_until: held.safe_until, last_heartbeat, is_deleted: false };
+    let lease = Lease { safe_until: held.safe_until, last_heartbeat, deleted_at: None };
     // The whole process group may have been stopped since the lock was acquired.
     if let Some(verdict) = lease.loss() {
         pipes::send(&mut output, &verdict);
@@ -264,6 +269,14 @@ fn supervise(
     watchdog: &mut Watchdog,
 ) -> io::Result<Option<Verdict>> {
     let mut leftovers = Leftovers::default();
+    // The key may also be deleted while the command is being ended for another reason. No other event matters then.
+    let is_overdue = || {
+        let mut lease = lock(lease);
+        if events.try_iter().any(|event| matches!(event, KeeperEvent::Update(Update::Deleted))) {
+            lease.on_deleted();
+        }
+        lease.deleted_at.is_some_and(|at| read_boot_clock() >= at + KILL_AFTER_DELETION)
+    };
     loop {
         watchdog.restart()?;
         // All waiting events come first, because one of them may extend the lease.
@@ -274,7 +287,7 @@ fn supervise(
                     lease.extend(time);
                     lease.last_heartbeat = read_boot_clock();
                 }
-                KeeperEvent::Update(Update::Deleted) => lock(lease).is_deleted = true,
+                KeeperEvent::Update(Update::Deleted) => lock(lease).on_deleted(),
                 KeeperEvent::Update(Update::Signal(signal)) => {
                     leftovers.on_signal(signal);
                     job.forward(signal);
@@ -283,21 +296,19 @@ fn supervise(
                 KeeperEvent::ChildChanged => {}
                 KeeperEvent::ParentDied => {
                     announce_end(KILLED);
-                    job.end();
+                    job.end_by(is_overdue);
                     return Ok(None);
                 }
             }
         }
         let loss = lock(lease).loss();
         if let Some(status) = job.try_wait()? {
-            if leftovers.settle(job, status, loss.is_none()) {
+            if leftovers.settle(job, status, loss.is_none(), is_overdue) {
                 return Ok(Some(Verdict::Ended(status.into_raw())));
             }
         } else if let Some(loss) = loss {
             announce_end("the lock is lost");
-            let grace =
-                if matches!(loss, Verdict::Deleted) { KILL_AFTER_DELETION } else { KILL_AFTER };
-            return Ok(Some(if job.end_within(grace) { loss } else { Verdict::Survived }));
+            return Ok(Some(if job.end_by(is_overdue) { loss } else { Verdict::Survived }));
         }
     }
 }
@@ -319,7 +330,7 @@ fn stand_in(client: Client, held: HeldLock, lease: &Arc<Mutex<Lease>>) -> io::Re
     })?;
     repeat_without_parent("watch", lease, CHECK_INTERVAL, move |lease| {
         if matches!(client.is_held(&key, token), Ok(false)) {
-            lock(lease).is_deleted = true;
+            lock(lease).on_deleted();
         }
     })
 }

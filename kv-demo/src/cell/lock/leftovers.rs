@@ -28,7 +28,14 @@ impl Leftovers {
     }
 
     /// Ends or releases the processes of a command that has ended. Returns false while they get more time under the lock.
-    pub(super) fn settle(&mut self, job: &mut Job, status: ExitStatus, is_held: bool) -> bool {
+    /// `is_overdue` is passed on to [`Job::end_by`].
+    pub(super) fn settle(
+        &mut self,
+        job: &mut Job,
+        status: ExitStatus,
+        is_held: bool,
+        is_overdue: impl Fn() -> bool,
+    ) -> bool {
         if job.is_gone() {
             return true;
         }
@@ -39,7 +46,7 @@ impl Leftovers {
             return false;
         }
         if is_interrupted || !status.success() {
-            job.end();
+            job.end_by(is_overdue);
         }
         true
     }

@@ -159,11 +159,13 @@ mod direct {
     use std::sync::mpsc::Sender;
 
     use kv_terminal::child::{Job, Signal};
+    use rumormill::Instant;
     use rumormill_lock::Standing;
     use rumormill_lock::blocking::Session;
+    use rumormill_net::Clock;
 
     use super::super::leftovers::{Leftovers, announce_end};
-    use super::super::{KEY, KILL_AFTER, KILL_AFTER_DELETION, LockedCommand, TOKEN};
+    use super::super::{KEY, KILL_AFTER_DELETION, LockedCommand, TOKEN};
     use super::{Ending, Wakeup};
 
     /// A command that is a child of this process, and survives if this process is killed.
@@ -197,17 +199,18 @@ mod direct {
             session: &Session,
             is_deleted: bool,
         ) -> io::Result<Option<Ending>> {
-            let job = &mut self.job;
+            let (job, began) = (&mut self.job, Clock::start());
+            let is_overdue = || is_deleted && began.now() >= Instant::ZERO + KILL_AFTER_DELETION;
             let is_held = !is_deleted && session.standing() == Standing::Safe;
             if let Some(status) = job.try_wait()? {
-                let is_settled = self.leftovers.settle(job, status, is_held);
+                let is_settled = self.leftovers.settle(job, status, is_held, is_overdue);
                 return Ok(is_settled.then_some(Ending::Finished(status)));
             }
             if is_held {
                 return Ok(None);
             }
             announce_end("the lock is lost");
-            if !job.end_within(if is_deleted { KILL_AFTER_DELETION } else { KILL_AFTER }) {
+            if !job.end_by(is_overdue) {
                 return Ok(Some(Ending::Survived));
             }
             Ok(Some(if is_deleted { Ending::Deleted } else { Ending::Expired }))

@@ -13,6 +13,14 @@ const UPGRADE_FIRST: &str =
     "some servers of the cell do not support this yet: upgrade all servers to the newest version";
 
 impl Cell {
+    /// Returns why a server that belongs to no cell serves no request.
+    fn unfounded_error(&self) -> RequestError {
+        match self.awaited_cell() {
+            Some((_, founder)) if !self.membership.is_alive(founder) => RequestError::FounderGone,
+            _ => RequestError::NotFounded,
+        }
+    }
+
     /// Handles a client's request. The response comes from [`poll_output`](Self::poll_output).
     pub fn handle_request(&mut self, now: Instant, caller: Caller, request: ClientRequest) {
         self.now = self.now.max(now);
@@ -35,13 +43,7 @@ impl Cell {
             {
                 Some(self.saves.refusal())
             }
-            _ if self
-                .awaited_cell()
-                .is_some_and(|(_, founder)| !self.membership.is_alive(founder)) =>
-            {
-                Some(RequestError::FounderGone)
-            }
-            _ if !self.serves_cell() => Some(RequestError::NotFounded),
+            _ if !self.serves_cell() => Some(self.unfounded_error()),
             ClientRequest::Read { freshness: Freshness::Local, until: Some(change) } => {
                 if !self.reads.watch(&self.state, caller, change, Freshness::Local) {
                     self.reply(caller.id, Ok(ClientResponse::ReadAllowed));

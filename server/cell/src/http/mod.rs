@@ -227,13 +227,10 @@ pub fn serve(
     let handle = server.handle();
     // Enter the new runtime, so that the tasks spawned below run on it.
     let entered = runtime.enter();
-    let queries = BlockingQueries::new(server.handle());
-    let index_ages = IndexAges::start(server.handle());
-    let list_ages = ListAges::start(server.handle());
     let api = Arc::new(ApiState {
         handle: server.handle(),
         session_ttl_min,
-        queries,
+        queries: BlockingQueries::new(server.handle()),
         cluster,
         node_name,
         token,
@@ -241,8 +238,8 @@ pub fn serve(
         requires_certificate: tls.as_ref().is_some_and(HttpTls::requires_client_certificate),
         datacenter,
         proxy,
-        index_ages,
-        list_ages,
+        index_ages: IndexAges::start(server.handle()),
+        list_ages: ListAges::start(server.handle()),
         stats: Arc::clone(server.stats()),
         members,
         write_metrics: Arc::clone(&server.write_metrics),

@@ -140,11 +140,11 @@ impl Job {
     /// Ends all processes of the job, first with SIGTERM, and after [`KILL_AFTER`] with SIGKILL. Returns false if a
     /// process remains, as one of another user does.
     pub fn end(&mut self) -> bool {
-        self.end_within(KILL_AFTER)
+        self.end_by(|| false)
     }
 
-    /// Like [`end`](Self::end), but sends SIGKILL after `grace`.
-    pub fn end_within(&mut self, grace: Duration) -> bool {
+    /// Like [`end`](Self::end), but sends SIGKILL earlier if `is_overdue` says so.
+    pub fn end_by(&mut self, is_overdue: impl Fn() -> bool) -> bool {
         self.terminate();
         let clock = Clock::start();
         loop {
@@ -156,7 +156,7 @@ impl Job {
                 return is_gone;
             }
             // Repeated, because the remaining processes may start new ones meanwhile.
-            if waited >= grace {
+            if waited >= KILL_AFTER || is_overdue() {
                 self.send_kill();
             }
             std::thread::sleep(POLL_INTERVAL);

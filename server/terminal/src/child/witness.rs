@@ -6,8 +6,11 @@
 //! `/proc` shows them. Linux signals the members of a group from the youngest to the oldest, so the witness has a signal
 //! before the wrapper does.
 //!
-//! The witness is `cat`, and not a helper process of this program. `kill $(pidof kv-demo)` would reach such a helper but not
-//! the command, and that signal would never be forwarded. Without a witness, as without `cat`, every signal is forwarded.
+//! A sender may also pick single processes, as `kill $(pgrep -P $wrapper)` does, and miss the command. So a second idle process,
+//! the *outsider*, runs in a group of its own. A signal that the outsider has too was not sent to the group, and is forwarded.
+//!
+//! Both are `cat`, and not helper processes of this program, so that they cost next to nothing. Without `cat`, every signal is
+//! forwarded.
 
 use std::fs;
 use std::process::{Child, Command, Stdio};
@@ -22,7 +25,8 @@ const FORGET_INTERVAL_MICROS: u64 = 500_000;
 /// A process that records the signals to the group of this process. It ends when this value is dropped.
 #[derive(Debug)]
 pub struct Witness {
-    process: Option<Child>,
+    /// The outsider and the witness.
+    processes: Option<[Idle; 2]>,
     /// The signals of earlier witnesses that this process has not received yet, with one bit for each signal.
     unmatched: u64,
     since_forgetting: Clock,
@@ -32,7 +36,7 @@ impl Witness {
     /// Starts a witness. Call this after the command has started, because the command has not received earlier signals.
     #[must_use]
     pub fn start() -> Self {
-        Self { process: spawn(), unmatched: 0, since_forgetting: Clock::start() }
+        Self { processes: spawn(), unmatched: 0, since_forgetting: Clock::start() }
     }
 
     /// Notes in a signal whether it has reached the whole group. Call this for every signal that this process receives.
@@ -56,39 +60,48 @@ impl Witness {
 
     /// Ends the witness. All later signals count as signals to this process alone.
     pub fn dismiss(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
+        self.processes = None;
     }
 
-    /// Returns the pending signals of the witness. Nobody else can clear them, so a new witness takes over.
+    /// Returns the signals that only the group has received. Nobody else can clear pending signals, so new processes take over.
     fn take_pending(&mut self) -> u64 {
-        let pending = self.process.as_ref().and_then(read_pending).unwrap_or_default();
-        if pending != 0 {
-            self.dismiss();
-            self.process = spawn();
+        let Some([outsider, witness]) = &self.processes else { return 0 };
+        // A sender that goes through a list of processes reaches the older outsider first, so the outsider is read last.
+        let (inside, outside) = (witness.pending().unwrap_or(0), outsider.pending().unwrap_or(0));
+        if inside | outside != 0 {
+            self.processes = spawn();
         }
-        pending
+        inside & !outside
     }
 }
 
-impl Drop for Witness {
+fn spawn() -> Option<[Idle; 2]> {
+    let start = |command: &mut Command| {
+        crate::program::withhold_keys(command);
+        command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        cfg!(target_os = "linux").then(|| command.spawn().ok().map(Idle)).flatten()
+    };
+    let mut outsider = Command::new("cat");
+    #[cfg(unix)]
+    std::os::unix::process::CommandExt::process_group(&mut outsider, 0);
+    Some([start(&mut outsider)?, start(&mut Command::new("cat"))?])
+}
+
+/// A process that waits for the end of a pipe, and so does not outlive this process.
+#[derive(Debug)]
+struct Idle(Child);
+
+impl Idle {
+    fn pending(&self) -> Option<u64> {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.0.id())).ok()?;
+        let mask = status.lines().find_map(|line| line.strip_prefix("ShdPnd:"))?;
+        u64::from_str_radix(mask.trim(), 16).ok()
+    }
+}
+
+impl Drop for Idle {
     fn drop(&mut self) {
-        self.dismiss();
+        let _ = self.0.kill();
+        let _ = self.0.wait();
     }
-}
-
-/// Starts a process that waits for the end of a pipe, and so does not outlive this process.
-fn spawn() -> Option<Child> {
-    let mut command = Command::new("cat");
-    crate::program::withhold_keys(&mut command);
-    command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-    cfg!(target_os = "linux").then(|| command.spawn().ok()).flatten()
-}
-
-fn read_pending(process: &Child) -> Option<u64> {
-    let status = fs::read_to_string(format!("/proc/{}/status", process.id())).ok()?;
-    let mask = status.lines().find_map(|line| line.strip_prefix("ShdPnd:"))?;
-    u64::from_str_radix(mask.trim(), 16).ok()
 }
