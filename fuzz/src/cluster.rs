@@ -60,7 +60,6 @@ pub(super) struct Peer {
     next_event: u64,
     members_max: usize,
     streams_max: usize,
-    left: bool,
 }
 
 /// All of them.
@@ -172,7 +171,7 @@ impl Cluster {
 
     /// What holds whenever a node is drained, beside its own invariants.
     fn check(&mut self, at: usize) {
-        let Peer { node, ends, members_max, streams_max, left, .. } = &mut self.peers[at];
+        let Peer { node, ends, members_max, streams_max, .. } = &mut self.peers[at];
         assert!(node.members().count() <= *members_max, "the table stays within its limit");
         assert_eq!(
             node.gauges().streams_open(),
@@ -185,7 +184,9 @@ impl Cluster {
             node.gauges().rumors_waiting() <= RUMORS_MAX,
             "the rumours stay within their limit"
         );
-        assert!(node.live_members() >= 1 || *left, "a node is a member of its cluster");
+        // A node counts as gone from its leave message on, although `LeaveDone` may still wait for a stream or a tunnel.
+        let has_left = node.is_leaving() && node.local().state == rumormill::MemberState::Left;
+        assert!(node.live_members() >= 1 || has_left, "a node is a member of its cluster");
         let at = node.local().addr;
         assert!(IPS.iter().any(|&ip| SocketAddr::from((ip, PORT)) == at), "our address is ours");
     }
@@ -299,7 +300,6 @@ impl Peer {
                 push_bounded(&mut self.asks, *ask);
             }
             EventKind::Rumor { id, .. } => push_bounded(&mut self.rumors, id.clone()),
-            EventKind::LeaveDone => self.left = true,
             _ => {}
         }
     }
@@ -340,6 +340,5 @@ fn peer(index: usize, config: &Config) -> Peer {
         next_event: 0,
         members_max: config.members_max,
         streams_max: config.streams_max,
-        left: false,
     }
 }
