@@ -62,7 +62,7 @@ ELSEWHERE = [
 NOT_RUN = [
     ("docs/how-to/deploying.md", r"^docker |^export KV_DEMO_KEYS|^curl 'http://127.0.0.1:3050", "needs a Docker engine; deploy/test.sh runs the image without one"),
     ("docs/how-to/deploying.md", r"^kubectl ", "needs Kubernetes; deploy/check.py gives the manifests' flags to the program"),
-    ("docs/how-to/deploying.md", r"sudo |^journalctl", "changes this machine's systemd; deploy/check.py verifies the units"),
+    ("docs/how-to/deploying.md", r"sudo |^journalctl|^kv-demo members --token-file token$", "changes this machine's systemd; deploy/check.py verifies the units"),
     ("docs/how-to/upgrading.md", r"^sudo systemctl|^until ", "restarts this machine's systemd units; tests/rolling.py and tests/cell_upgrade.py restart one by one"),
     ("docs/benchmarks.md", r"^lab/benchmarks/run.py(?! --list$)", "a benchmark: minutes of an idle machine, or a build of its own"),
     ("docs/hacking.md", r"^\.ci/run", "runs this script"),
