@@ -113,3 +113,23 @@ fn orphans_are_reaped_without_a_search_of_all_processes() {
     let reads: u32 = String::from_utf8(output.stdout).unwrap().trim().parse().unwrap();
     assert!(reads < 10, "{reads} reads for 10 orphans");
 }
+
+#[test]
+fn the_keeper_releases_the_lock_if_the_wrapper_is_killed_while_a_worker_is_being_ended() {
+    const JOB: &str = "trap 'exit' TERM; (trap '' TERM; touch up; while [ -e /proc/$$ ]; do sleep 0.01; done; \
+                       sleep 0.2; touch down; exec sleep 30) & wait";
+    let dir = Dir::new("job-worker");
+    let cell = Cell::start(&dir);
+    let lock = |flags: [&str; 2], job: &str| {
+        let mut command = binary();
+        command.args(["lock", "job", "--http", &cell.http.to_string()]).args(flags);
+        command.args(["--", "sh", "-c", job]).current_dir(dir.path()).spawn().unwrap()
+    };
+    let mut holder = lock(["--ttl", "10m"], JOB);
+    for (file, signal) in [("up", Signal::SIGTERM), ("down", Signal::SIGKILL)] {
+        wait_for(file, || dir.path().join(file).exists().then_some(()));
+        kill(Pid::from_raw(holder.id().cast_signed()), signal).unwrap();
+    }
+    holder.wait().unwrap();
+    assert!(lock(["--wait", "60s"], "true").wait().unwrap().success());
+}

@@ -269,11 +269,16 @@ fn supervise(
     watchdog: &mut Watchdog,
 ) -> io::Result<Option<Verdict>> {
     let mut leftovers = Leftovers::default();
-    // The key may also be deleted while the command is being ended for another reason. No other event matters then.
+    let has_parent = Cell::new(true);
+    // The key may be deleted, or the parent may die, while the command is being ended for another reason.
     let is_overdue = || {
         let mut lease = lock(lease);
-        if events.try_iter().any(|event| matches!(event, KeeperEvent::Update(Update::Deleted))) {
-            lease.on_deleted();
+        for event in events.try_iter() {
+            match event {
+                KeeperEvent::Update(Update::Deleted) => lease.on_deleted(),
+                KeeperEvent::ParentDied => has_parent.set(false),
+                KeeperEvent::Update(_) | KeeperEvent::ChildChanged => {}
+            }
         }
         lease.deleted_at.is_some_and(|at| read_boot_clock() >= at + KILL_AFTER_DELETION)
     };
@@ -304,11 +309,12 @@ fn supervise(
         let loss = lock(lease).loss();
         if let Some(status) = job.try_wait()? {
             if leftovers.settle(job, status, loss.is_none(), is_overdue) {
-                return Ok(Some(Verdict::Ended(status.into_raw())));
+                return Ok(has_parent.get().then(|| Verdict::Ended(status.into_raw())));
             }
         } else if let Some(loss) = loss {
             announce_end("the lock is lost");
-            return Ok(Some(if job.end_by(is_overdue) { loss } else { Verdict::Survived }));
+            let verdict = if job.end_by(is_overdue) { loss } else { Verdict::Survived };
+            return Ok(has_parent.get().then_some(verdict));
         }
     }
 }

@@ -69,7 +69,8 @@ impl Witness {
         // A sender that goes through a list of processes reaches the older outsider first, so the outsider is read last.
         let (inside, outside) = (witness.pending().unwrap_or(0), outsider.pending().unwrap_or(0));
         if inside | outside != 0 {
-            self.processes = spawn();
+            // These signals get a whole interval in which to arrive here too.
+            (self.processes, self.since_forgetting) = (spawn(), Clock::start());
         }
         inside & !outside
     }
