@@ -28,7 +28,7 @@ enum Remnant {
     AllButLastByte,
 }
 
-/// What follows the break.
+/// The fate of the connections after a break.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Aftermath {
     /// The next connection works.

@@ -31,7 +31,7 @@ impl Reading {
     }
 }
 
-/// What a server knows about the cell's clock.
+/// A server's knowledge of the cell's clock.
 #[derive(Debug)]
 pub(super) struct ServerClock {
     /// Local time at which this server last applied an entry or a snapshot that carries the cell's time.

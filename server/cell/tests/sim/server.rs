@@ -63,7 +63,7 @@ pub(crate) struct Server {
     pub(crate) is_lost: bool,
     /// Set if the server may vote right after a start, as with `--fsync always`.
     pub(crate) trusts_disk: bool,
-    /// What the machine's wall clock shows at the start of the simulation, in Unix milliseconds.
+    /// The time on the machine's wall clock at the start of the simulation, in Unix milliseconds.
     pub(crate) wall_start_ms: u64,
 }
 

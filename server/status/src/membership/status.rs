@@ -31,7 +31,7 @@ pub struct StatusBody {
     view: StatusView,
 }
 
-/// What a reader must know in order not to misread a node's keys and services. A cell's server has neither.
+/// The facts without which a reader would misread a node's keys and services. A cell's server has neither.
 #[derive(Debug, Default, Serialize)]
 pub struct Caveats {
     /// Whether the store may still lack keys of other nodes.
