@@ -30,7 +30,7 @@ pub(crate) struct DataSnapshot<'a> {
 }
 
 impl DataSnapshot<'_> {
-    /// Difference between wall-clock time and the cell's time, which stands still while no server runs.
+    /// Difference between wall-clock time and the cell's time, which does not follow the steps of a wall clock.
     pub(crate) const fn behind_ms(&self) -> i64 {
         self.wall_ms.cast_signed().wrapping_sub(self.now_ms.cast_signed())
     }

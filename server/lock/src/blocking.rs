@@ -227,7 +227,7 @@ impl Client {
     }
 
     /// Returns whether a lock is held with this fencing token. A session can outlive its lock: if a client deletes the
-    /// key, the next session in the queue gets the lock at once.
+    /// key, the next session in the queue gets the lock after the lock delay.
     ///
     /// # Errors
     ///

@@ -93,8 +93,7 @@ impl EntryUpdate<'_> {
         records_answer([record].into_iter(), &mut self.reply_budget)
     }
 
-    /// Deletes a key and revokes its lock. If a session is queued for the lock, it gets the lock after any lock-delay,
-    /// and recreates the key.
+    /// Deletes a key and revokes its lock. After any lock-delay, the first queued session gets the lock and recreates the key.
     pub(super) fn delete(&mut self, key: &Bytes) {
         if !self.state.nodes.contains_key(key) {
             return;
